@@ -24,7 +24,7 @@ func fileOf(h *inode.Handle) *File {
 	if h == nil {
 		return nil
 	}
-	return &File{Direct: h.Direct, Keep: h.Keep, h: h}
+	return &File{Direct: h.Direct, Keep: h.KeepsPages, h: h}
 }
 
 // Ino is the file's inode number.
@@ -46,7 +46,7 @@ func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*Fi
 			c.walk.Opened(o, in, !prefetched)
 		}
 		if err == nil && flags&syscall.O_DIRECT != 0 && in.IsFile() && c.kernel.Policy() != CacheMappable {
-			h.Direct = true
+			h.ChooseCaching(true, h.KeepsPages)
 		}
 		return fileOf(h), err
 	})

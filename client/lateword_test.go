@@ -173,7 +173,7 @@ func TestAnOldAnswerIsNotBelievedAfterARename(t *testing.T) {
 				}
 				if op == wire.OpGetattr {
 					w.c.stop()
-					e.Fresh = 0
+					e.MarkStale(wire.MaskAll)
 					w.c.resume()
 				}
 				end := ask()

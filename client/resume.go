@@ -40,12 +40,8 @@ func (c *Client) Persist(state *mountstate.State) {
 // SaveFile records the number by which the kernel knows an open file.
 func (c *Client) SaveFile(f *File, handle uint64) {
 	defer c.on(nil, f).End()
-	if h, state := f.h, c.env.State; state != nil {
-		h.Saved = state.Files.Add(mountstate.File{Handle: handle, Ino: f.Ino(), Life: h.Life, ErrorsSeen: h.ErrorsSeen,
-			Read: h.Read, Write: h.Write, Append: h.Append, Direct: f.Direct})
-		if h.Saved.Name.Set(h.Inode.Location().Name); f.snap != nil {
-			h.Saved.ErrorsSeen = uint64(h.Inode.Location().Parent)
-		}
+	if state := c.env.State; state != nil {
+		f.h.Save(state, handle, f.Direct)
 	}
 }
 

@@ -149,7 +149,8 @@ func restoreSnapshots(c *Client, state *mountstate.State, files map[uint64]*File
 		if InSnapshot(saved.Ino) {
 			c.snaps.Restore(saved.Ino, wire.Ino(saved.ErrorsSeen), saved.Name.String(), 1)
 			h := c.snaps.NewHandle(saved.Ino)
-			h.Saved, files[saved.Handle] = saved, snapshotFile(h)
+			h.Restore(saved)
+			files[saved.Handle] = snapshotFile(h)
 		}
 	}
 }

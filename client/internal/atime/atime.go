@@ -51,7 +51,7 @@ func (t *Times) Accessed(in *inode.Inode, strict bool) {
 		return
 	}
 	if t.add(in.At, wire.AtimeUpdate{Ino: in.Ino, Atime: now, TimeSeq: in.TimeSeq, Strict: due}) && due {
-		in.Attr.Atime = wire.MaxTime(in.Attr.Atime, now)
+		in.KeepAtime(now, in.TimeSeq)
 	}
 }
 

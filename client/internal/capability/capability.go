@@ -230,7 +230,7 @@ func (m *Manager) Forget(in *inode.Inode) {
 	m.Delegations.End(in)
 	in.Cap.Forget()
 	in.Inline.Forbid()
-	if in.PublishFs(); in.Quota.Realm != 0 && m.Quotas.MayBeUnlinked(in) {
+	if in.PublishFs(); in.Quota.Realm() != 0 && m.Quotas.MayBeUnlinked(in) {
 		in.Activate() // a tick joins its quotas
 	}
 }
@@ -246,7 +246,7 @@ func (m *Manager) Release(in *inode.Inode) int {
 func (m *Manager) Void(in *inode.Inode, stale bool) {
 	if stale {
 		in.Cap.Drop(^(caps.AnyWrite | caps.Pin))
-		in.Fresh &= capstate.Guarded(in.Cap.Issued() & capstate.Exclusive)
+		in.MarkStale(^capstate.Guarded(in.Cap.Issued() & capstate.Exclusive))
 		in.PublishFs()
 	}
 	in.Kernel.OutdatePages()
@@ -258,7 +258,7 @@ func (m *Manager) Void(in *inode.Inode, stale bool) {
 
 // Distrust ends the trust in what rests on bits: attributes, names and pages.
 func (m *Manager) Distrust(in *inode.Inode, bits caps.Bits) {
-	in.Fresh &^= capstate.Guarded(bits)
+	in.MarkStale(capstate.Guarded(bits))
 	if d, now := in.Dir, m.Env.Now(); bits.Has(caps.FileShared) && d != nil {
 		d.Names.LoseFs()
 		d.Timeouts.Revoked = now
@@ -278,7 +278,7 @@ func (m *Manager) GiveUp(in *inode.Inode, bits caps.Bits) {
 	in.Cap.Drop(bits)
 	in.Inline.Forbid()
 	if m.noteShared(in); in.Cap.Implemented()&(caps.FileExcl|caps.FileShared) == 0 {
-		in.Fresh &^= wire.MaskFile
+		in.MarkStale(wire.MaskFile)
 	}
 }
 

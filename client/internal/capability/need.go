@@ -95,9 +95,9 @@ func (m *Manager) AdmitWrite(o *op.Op, h *inode.Handle, off, n uint64, appends b
 		}
 		switch end := off + n; {
 		case err != nil:
-		case appends && in.Fresh&wire.MaskFile == 0:
+		case appends && !in.IsFresh(wire.MaskFile):
 			if err = m.Requests.Fetch(o, in, wire.MaskFile); err == nil && c.Issued().Has(need.Bits) {
-				in.Fresh |= wire.MaskFile // it was asked for under Fx
+				in.MarkFresh(wire.MaskFile) // it was asked for under Fx
 			}
 		case end > wire.MaxFileBytes:
 			err = syscall.EFBIG // no range reaches there

@@ -163,7 +163,7 @@ func (m *Manager) Tick(o *op.Op, now int64) {
 
 func (m *Manager) tick(in *inode.Inode, now int64) {
 	if m.Quotas.MayBeUnlinked(in) { // after a failover or a migration, the quota's rank does not know it
-		m.Quotas.Join(in, in.Quota.Unlinked)
+		m.Quotas.Join(in, in.Quota.Unlinked())
 	}
 	d, age := &in.Dirty, m.DirtyExpire
 	if in.Buffer == nil {
@@ -179,7 +179,7 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 	rests := now-max(in.Use.LastRead(), in.Use.LastWrite()) >= m.Inodes.WantedDelay && d.Flushes() == 0 &&
 		!in.Mapping.MayBeDirty() && in.Wanted() == 0
 	if !d.Unsent() && in.Buffer == nil && in.Cap.Reported() == 0 && (!in.Use.Opens().Any() || rests) &&
-		(in.Quota.Realm == 0 || !m.Quotas.MayBeUnlinked(in)) {
+		(in.Quota.Realm() == 0 || !m.Quotas.MayBeUnlinked(in)) {
 		m.Inodes.Active.Remove(in)
 		in.Reconsider()
 	}

@@ -138,7 +138,7 @@ func TestRefusedChangeFailsTheNextFsync(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
 		w.Refuse(s.delegate(), syscall.ENOSPC)
 		_, known := w.Root.Entry("a")
-		ct.Equal(w, "errors, and the name is known", []any{w.Root.Errors.Last, w.Inodes.Get(100).Errors.Last, known},
+		ct.Equal(w, "errors, and the name is known", []any{w.Root.Errors.Last(), w.Inodes.Get(100).Errors.Last(), known},
 			[]any{syscall.EIO, syscall.EIO, false})
 	})
 }

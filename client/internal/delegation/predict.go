@@ -174,14 +174,11 @@ func certainShrink(in *inode.Inode, r *wire.Request) bool {
 		!in.Inline.Active() && in.Dirty.Flushes() == 0 && in.Mapping == nil
 }
 
-// shrink applies such a truncation. I/O then waits for caps, which come when the data is gone. They
-// bring the new TruncSeq too: a predicted one would stay ahead of the rank's if the request were lost.
+// shrink applies such a truncation. I/O then waits for caps, which come when the data is gone.
 func (m *Manager) shrink(in *inode.Inode, size uint64, now wire.Time) {
 	m.Caps.GiveUp(in, wire.TruncateCaps) // the kernel forgets size and times by itself
 	in.PublishFs()
-	in.Attr.Size, in.Attr.Mtime = size, now
-	in.Changes.BeginAsyncTruncate()
-	in.Blocks.Forget()
+	in.PredictShrink(size, now)
 }
 
 // apply gives cl its reply, and changes the cache as that would.
@@ -192,7 +189,7 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 		if r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
 			m.shrink(in, r.Attr.Size, now)
 		}
-		applyAttrs(in, r, now)
+		in.PredictAttrs(r, now)
 		cl.Reply.Target = &wire.InodeStat{Ino: in.Ino, Attr: wire.Attr{Ctime: now}, HasXattrs: true}
 		return
 	}
@@ -208,19 +205,18 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 	case wire.OpUnlink, wire.OpRmdir:
 		m.unlink(p.dir, in, now)
 	case wire.OpRename:
-		countEntry(p.dir, in, -1, now)
-		if countEntry(to, in, +1, now); p.replaced != nil {
+		p.dir.PredictEntries(in, -1, now)
+		if to.PredictEntries(in, +1, now); p.replaced != nil {
 			m.unlink(to, p.replaced, now)
 		}
-		in.Quota = to.Quota
-		setCtime(in, now)
+		in.Quota.Inherit(&to.Quota)
+		in.PredictCtime(now)
 	case wire.OpLink:
-		countEntry(p.dir, in, +1, now)
-		in.Attr.Nlink, in.Embedded = in.Attr.Nlink+1, false
-		setCtime(in, now)
+		p.dir.PredictEntries(in, +1, now)
+		in.PredictLink(now)
 	default:
-		in.Quota = p.dir.Quota
-		if countEntry(p.dir, in, +1, now); r.Op == wire.OpMkdir {
+		in.Quota.Inherit(&p.dir.Quota)
+		if p.dir.PredictEntries(in, +1, now); r.Op == wire.OpMkdir {
 			m.hold(in, d.Layout, d.InlineMax)
 		}
 	}
@@ -252,47 +248,9 @@ func newStat(r *wire.Request, dir *inode.Inode, now wire.Time) *wire.InodeStat {
 	return st
 }
 
-// countEntry adds an entry to the attributes of a directory, or removes one.
-func countEntry(dir, entry *inode.Inode, n int, now wire.Time) {
-	if dir.Attr.Size += uint64(n); entry.IsDir() {
-		dir.Attr.Nlink += uint32(n)
-	}
-	dir.Attr.Mtime, dir.Fresh = now, dir.Fresh|wire.MaskFile
-	setCtime(dir, now)
-}
-
 func (m *Manager) unlink(dir, in *inode.Inode, now wire.Time) {
-	countEntry(dir, in, -1, now)
-	in.Attr.Nlink, in.Quota.Unlinked, in.Embedded = 0, true, false
+	dir.PredictEntries(in, -1, now)
+	in.PredictUnlink()
 	m.Quotas.Join(in, false)
-	setCtime(in, now)
-}
-
-func setCtime(in *inode.Inode, now wire.Time) {
-	in.Attr.Ctime = wire.MaxTime(in.Attr.Ctime, now)
-	in.Save()
-}
-
-// applyAttrs applies a setattr, setxattr or rmxattr.
-func applyAttrs(in *inode.Inode, r *wire.Request, now wire.Time) {
-	a := &in.Attr
-	if r.Op != wire.OpSetattr {
-		out := xattr.Apply(r, a.Mode, in.Xattrs)
-		if !out.Changed {
-			return
-		} else if out.Mode != a.Mode {
-			in.Kernel.AuthChanged(false)
-		}
-		a.Mode, in.Xattrs, in.HasACL = out.Mode, out.List, xattr.HasACL(out.List)
-	} else if a.Mode, a.UID, a.GID = r.OwnerAndMode(a.Mode, a.UID, a.GID); r.Set&wire.SetMode != 0 {
-		in.Xattrs = xattr.Chmod(a.Mode, in.Xattrs)
-	}
-	atime, mtime := in.SetTimes(r.Set, r.Attr, now)
-	if atime { // the rank counts each, but not the mtime of a directory
-		in.TimeSeq++
-	}
-	if mtime && !in.IsDir() {
-		in.TimeSeq++
-	}
-	setCtime(in, now)
+	in.PredictCtime(now)
 }

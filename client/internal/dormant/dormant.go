@@ -165,7 +165,7 @@ func (c *Caps) Keep(in *inode.Inode) {
 	}
 	at := in.Location()
 	st := &wire.InodeStat{Ino: in.Ino, Valid: wire.MaskAll, Attr: in.Attr, TruncSeq: in.TruncSeq, TimeSeq: in.TimeSeq,
-		HasXattrs: true, HasACL: in.HasACL, Xattrs: in.Xattrs, Flags: in.Flags, Realm: in.Quota.Realm, Embedded: true,
+		HasXattrs: true, HasACL: in.HasACL, Xattrs: in.Xattrs, Flags: in.Flags, Realm: in.Quota.Realm(), Embedded: true,
 		Ticket: c.Live.Inodes.Tickets.Of(in.Ino), InlineData: in.Inline.Data(), ContentVersion: in.Version}
 	st.SetFileLayout(in.Layout)
 	c.mu.Lock()

@@ -95,9 +95,7 @@ func (m Mode) Caps() (want, must caps.Bits) {
 // NewHandle opens an inode without any check or request.
 func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 	h := &inode.Handle{Inode: in, Life: f.Sessions.Life, Read: m.Read, Write: m.Write, Append: m.Append}
-	if in.Errors.Reported { // otherwise it reports a loss that nobody has heard of, as Linux does
-		h.ErrorsSeen = in.Errors.Seq
-	}
+	h.SkipReportedErrors()
 	in.Ref()
 	if in.Use.Open(h.Opens()) {
 		f.OpenFiles.Add(1)
@@ -112,8 +110,9 @@ func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 		if in.Activate(); f.ForceLazy {
 			f.SetLazy(h)
 		}
-		h.Direct = !h.Read || h.Append || in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0 || h.Write
-		h.Keep = in.Cap.Issued().Has(caps.FileCache) && !in.Kernel.OldPages()
+		shared := in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0
+		current := in.Cap.Issued().Has(caps.FileCache) && !in.Kernel.OldPages()
+		h.ChooseCaching(!h.Read || h.Write || h.Append || shared, current)
 		f.Kernel.Opened(h)
 	}
 	return h
@@ -151,10 +150,7 @@ func (f *Files) Release(h *inode.Handle) {
 	if h.Write && in.Use.Opens().Write == 0 {
 		in.Blocks.KeepTotalOnly()
 	}
-	if h.Saved != nil {
-		f.Env.State.Files.Remove(h.Saved)
-	}
-	h.Lazy, h.Saved = false, nil
+	h.Close()
 	f.Kernel.Closed(in)
 	f.Ahead.End(&h.Stream)
 	f.DropCached(in)
@@ -173,9 +169,7 @@ func (f *Files) Release(h *inode.Handle) {
 // SetLazy lets a handle buffer under Fl although other hosts use the file. They see the data after
 // fsync, close or an unlock. The buffer never outlives Fw, so sizes and truncation stay exact.
 func (f *Files) SetLazy(h *inode.Handle) {
-	if h.Write && !h.Lazy {
-		h.Lazy = true
-		h.Inode.Use.Open(capstate.Opens{Lazy: 1})
+	if h.BecomeLazy() {
 		f.usedLazy.Store(true)
 	}
 }

@@ -2,7 +2,6 @@ package fileio
 
 import (
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/internal/base/xattr"
@@ -25,12 +24,6 @@ func (f *Files) resizeLocally(in *inode.Inode, r *wire.Request) bool {
 	if size < a.Size {
 		f.Data.Cut(in, size)
 	}
-	if size != a.Size {
-		in.Blocks.Forget()
-	}
-	a.Size = min(a.Size, size)
-	in.Wrote(extent.Between(size, size))
-	in.SaveSetAttrs()
-	in.Kernel.Resized(in.Attr.Size)
+	in.ResizeLocally(size)
 	return true
 }

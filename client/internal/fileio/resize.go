@@ -99,7 +99,7 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 	cl, err := f.sendTruncate(o, in, r)
 	if in.Blocks.Forget(); err == nil {
 		if cl == nil {
-			in.Attr.Size = size
+			in.AssumeSize(size)
 		}
 		in.Kernel.Resized(in.Attr.Size)
 	}
@@ -131,8 +131,7 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 			return
 		}
 		if cl.Release(); result != nil {
-			in.Attr.Size, in.Fresh = oldSize, in.Fresh&^wire.MaskFile
-			in.Kernel.FallBehind()
+			in.RevertSize(oldSize)
 			in.Fail(result)
 			f.Env.Log.Error().Err(result).Stringer("ino", in.Ino).Msg("a truncation failed after its reply: fsync and close say so")
 		}

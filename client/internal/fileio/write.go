@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -37,10 +36,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	if fl.FromMmap {
 		uid = in.Attr.UID // the kernel writes such pages for nobody
 	} else if fl.Append {
-		if !h.Append { // F_SETFL after the open
-			h.Append = true
-			in.Use.Open(capstate.Opens{Append: 1})
-		}
+		h.BecomeAppending()
 		for !in.Use.BeginAppend() {
 			if err := in.Wait(o, op.ForTurn); err != nil {
 				return err
@@ -134,13 +130,13 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		return true, nil
 	}
 	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed
-	life, losses := f.Sessions.Life, in.Errors.Seq
+	life, losses := f.Sessions.Life, in.Errors.Seq()
 	if err = f.Data.WriteThrough(o, in, data, r.Off, room); err == nil {
 		in.Wrote(r)
 		o.Reach(mountstate.Written)
 	}
 	in.Use.NoteWrite(f.Env.Now())
-	if in.EndWrite(); life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq == losses {
+	if in.EndWrite(); life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq() == losses {
 		return false, nil // the file was reclaimed, and writing in place twice does no harm
 	}
 	return true, err

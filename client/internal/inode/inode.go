@@ -37,7 +37,6 @@ type Inode struct {
 
 	// What the ranks have said, merged with the client's own changes.
 	Attr              wire.Attr
-	Fresh             wire.AttrMask // groups that are current while their cap is issued
 	Seen              wire.AttrMask // groups that were ever known
 	Target            string        // of a symlink
 	Layout            wire.Layout
@@ -75,6 +74,7 @@ type Inode struct {
 	MaybeUnlinked bool // trim: another host has changed its links while it was in use
 	Unwanted      bool // trim: its cap goes back as soon as the kernel forgets it
 
+	fresh    wire.AttrMask // groups that are current while their cap is issued
 	Saved    *mountstate.Inode
 	attrsSet bool // times or size were changed under Fx, which no size recovery would find
 
@@ -89,22 +89,6 @@ type Inode struct {
 	list     *List
 	listedAt uint64
 	chain.Links[Inode]
-}
-
-// Quota places an inode in a realm.
-type Quota struct {
-	Realm         wire.Ino
-	Gen           uint32
-	Unlinked      bool // it stays in the realm of its last name
-	InUse, Asking bool // the kernel's last answer to whether it uses the inode; the next is awaited
-}
-
-// Errors records losses, as Linux's errseq does.
-type Errors struct {
-	Seq       uint64 // each open file reports a rise once
-	Last      error
-	Reported  bool
-	LocksLost uint64 // the life of the client that lost locks: files opened before it fail
 }
 
 // Dir is the part of a directory.
@@ -164,60 +148,6 @@ type Location struct {
 	Parent wire.Ino
 	Name   string
 	Age    dentry.Age // of the parent, while which the name surely leads to the inode
-}
-
-// Handle is an open file or directory, guarded by the inode's lock.
-type Handle struct {
-	Inode               *Inode
-	Life                uint64 // of the client when it was opened
-	Read, Write, Append bool
-	Lazy                bool
-	Direct, Keep        bool // as chosen at the open: it bypasses the kernel's pages; those may stay
-	Listed              bool // the directory's last rows were returned
-	CheckedCaps         bool // security.capability was asked for
-	ErrorsSeen          uint64
-	Cursor              dentry.Cursor
-	Stream              readahead.Stream
-	Saved               *mountstate.File
-}
-
-// Opens is the handle's share of its inode's counts.
-func (h *Handle) Opens() capstate.Opens {
-	count := func(is bool) int {
-		if is {
-			return 1
-		}
-		return 0
-	}
-	return capstate.Opens{Read: count(h.Read), Write: count(h.Write), ReadWrite: count(h.Read && h.Write),
-		Append: count(h.Append), Lazy: count(h.Lazy)}
-}
-
-// Lost returns ErrLost if the file's locks were lost since it was opened.
-func (h *Handle) Lost() error {
-	if h.Life < h.Inode.Errors.LocksLost {
-		return op.ErrLost
-	}
-	return nil
-}
-
-// TakeError returns the loss that h has not reported yet.
-func (h *Handle) TakeError() error {
-	e := &h.Inode.Errors
-	if h.ErrorsSeen >= e.Seq {
-		return h.Lost()
-	}
-	if h.ErrorsSeen, e.Reported = e.Seq, true; h.Saved != nil {
-		h.Saved.ErrorsSeen = e.Seq
-		h.Inode.Save()
-	}
-	return e.Last
-}
-
-// Fail notes that something written is gone for good.
-func (in *Inode) Fail(why error) {
-	in.Errors.Seq, in.Errors.Last, in.Errors.Reported = in.Errors.Seq+1, why, false
-	in.Save()
 }
 
 // Lock adds in to the locks of an operation, and returns the mark for its Unlock.

@@ -21,10 +21,8 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 	in.table.Tickets.Put(st.Ino, st.Ticket)
 	in.mergeBufferedSize(st)
 	if typ := m.Mode & syscall.S_IFMT; typ != 0 {
-		a.Mode, in.Embedded, in.Quota.Gen = a.Mode&0o7777|typ, st.Embedded, in.table.QuotaGen.Load()
-		if in.Quota.Unlinked = st.Realm == wire.RealmUnlinked; !in.Quota.Unlinked {
-			in.Quota.Realm = st.Realm
-		}
+		a.Mode, in.Embedded = a.Mode&0o7777|typ, st.Embedded
+		in.Quota.merge(st.Realm, in.table.QuotaGen.Load())
 	}
 	if in.Seen == 0 {
 		a.Rdev, a.Btime, in.Target = m.Rdev, m.Btime, st.Target
@@ -83,7 +81,7 @@ func (in *Inode) hideOutdated(st *wire.InodeStat) {
 	if st.Embedded = st.Embedded && in.Embedded; st.TimeSeq < in.TimeSeq {
 		st.Attr.Atime, st.Attr.Mtime, st.TimeSeq = in.Attr.Atime, in.Attr.Mtime, in.TimeSeq
 	}
-	if in.Quota.Unlinked {
+	if in.Quota.Unlinked() {
 		st.Realm = wire.RealmUnlinked
 	}
 }
@@ -144,15 +142,25 @@ func (in *Inode) truncated(st *wire.InodeStat) {
 // Refreshed follows Merge and the message's cap. A group is fresh if its value came with the message,
 // or if it was fresh under one of the bits that the client had before.
 func (in *Inode) Refreshed(had caps.Bits, st *wire.InodeStat) {
-	if in.Fresh &= capstate.Guarded(had); in.Fresh&wire.MaskFile == 0 {
+	if in.fresh &= capstate.Guarded(had); in.fresh&wire.MaskFile == 0 {
 		in.Blocks.Forget() // others may have written
 	}
 	valid := st.Valid & wire.MaskAll
 	if !st.HasXattrs {
 		valid &^= wire.MaskXattr // they are current, but not in the message
 	}
-	in.Fresh |= valid
+	in.fresh |= valid
 }
+
+// LearnType takes the file type from a reply that has no attributes, unless some are known.
+func (in *Inode) LearnType(typ uint32) {
+	if in.Seen == 0 {
+		in.Attr.Mode |= typ
+	}
+}
+
+// DirRemoved follows the reply to an rmdir, after which the directory has no links.
+func (in *Inode) DirRemoved() { in.Attr.Nlink = 0 }
 
 // KeepAtime keeps the time of a read, unless the times were set since.
 func (in *Inode) KeepAtime(atime wire.Time, timeSeq uint32) {
@@ -174,8 +182,8 @@ func (in *Inode) Wrote(r extent.Range) {
 	in.MarkDirty()
 }
 
-// SetTimes applies those of a setattr, and reports which it has set.
-func (in *Inode) SetTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (atime, mtime bool) {
+// setTimes applies those of a setattr, and reports which it has set.
+func (in *Inode) setTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (atime, mtime bool) {
 	apply := func(t *wire.Time, given, current wire.SetMask, value wire.Time) bool {
 		if set&current != 0 {
 			*t = now
@@ -248,9 +256,8 @@ func (in *Inode) Save() {
 		in.Saved = r
 	}
 	r.Parent, r.Size, r.Mode, r.UID, r.GID, r.Nlink = in.Location().Parent, a.Size, a.Mode, a.UID, a.GID, a.Nlink
-	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm
-	errno, _ := in.Errors.Last.(syscall.Errno)
-	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.Errors.Reported, in.Errors.Seq, in.Errors.LocksLost
+	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm()
+	in.Errors.save(r)
 	r.Dirty = in.Dirty.Unsent() || in.Dirty.Flushes() > 0
 	in.attrsSet = in.attrsSet && r.Dirty
 	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate() || in.Stranded
@@ -258,6 +265,20 @@ func (in *Inode) Save() {
 	r.Cached, r.Mapped = k.Pages() || stale, in.Mapping.MayBeDirty()
 	r.Current = r.Mapped && !stale && !in.Mapping.Lost()
 	r.Lookups = k.Lookups()
+}
+
+// Restore takes what the mount's previous process has saved. It leaves the inode as an eviction would:
+// without caps, and with the last known attributes.
+func (in *Inode) Restore(r *mountstate.Inode) {
+	in.Locate(r.Parent, "")
+	in.Saved = r
+	in.Attr = wire.Attr{Size: r.Size, Mode: r.Mode, UID: r.UID, GID: r.GID, Nlink: r.Nlink}
+	// Striping comes with the caps, without which no object is addressed.
+	in.Layout, in.TruncSeq = wire.PlainLayout(r.Pool, r.ObjectSize), r.TruncSeq
+	in.Quota.Assume(r.Realm)
+	in.Cap.Inherit(false)
+	in.Errors.restore(r)
+	in.Kernel.Restore(r)
 }
 
 // SaveSetAttrs follows a local change of times or size that comes without data.

@@ -27,7 +27,9 @@ func (t *Table) Immutable(ino wire.Ino) *Inode {
 }
 
 // Describe gives such an inode the attributes, layout and inline data that it has in its snapshot.
-func (in *Inode) Describe(st *wire.InodeStat) {
+// version identifies its content for the disk cache, or is 0.
+func (in *Inode) Describe(st *wire.InodeStat, version uint64) {
+	in.Version = version
 	in.Attr, in.Layout = st.Attr, st.FileLayout()
 	in.Inline = inlinestate.ForSnapshot(st.InlineData)
 }

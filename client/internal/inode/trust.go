@@ -29,8 +29,17 @@ func (in *Inode) Knows(mask wire.AttrMask) bool {
 	if mask&wire.MaskLink != 0 && in.IsDir() {
 		mask |= wire.MaskFile // a directory's link count depends on its entries
 	}
-	return mask&wire.MaskAll&^(in.Fresh&capstate.Guarded(in.Cap.Issued())) == 0 && in.Usable()
+	return mask&wire.MaskAll&^(in.fresh&capstate.Guarded(in.Cap.Issued())) == 0 && in.Usable()
 }
+
+// IsFresh reports whether the values of groups came with their present caps or later.
+func (in *Inode) IsFresh(groups wire.AttrMask) bool { return in.fresh&groups == groups }
+
+// MarkFresh records that the cached values of groups are true, and stay so while their caps are issued.
+func (in *Inode) MarkFresh(groups wire.AttrMask) { in.fresh |= groups }
+
+// MarkStale makes groups unknown until a message brings them again, whatever caps are issued.
+func (in *Inode) MarkStale(groups wire.AttrMask) { in.fresh &^= groups }
 
 // ContentVersion identifies the data of a file while nobody can change it, and is 0 otherwise.
 func (in *Inode) ContentVersion() uint64 {

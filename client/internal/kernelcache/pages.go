@@ -39,20 +39,12 @@ func (c *Cache) Policy() Policy {
 // Opened decides how a handle uses the page cache, which the kernel fixes at the open (F8). Appends are
 // direct, because the page cache splits a write at page boundaries.
 func (c *Cache) Opened(h *inode.Handle) {
-	in, policy := h.Inode, c.Policy()
-	switch {
-	case !h.Read || h.Append || c.notifier != nil && !c.notifier.Grows():
-		h.Direct = true
-	case policy == Mappable:
-		h.Direct = false
-	case in.Attr.Size == 0 && c.pager != nil:
-		h.Direct = true // the kernel would answer a cached read itself, and the access time would stay
-	case policy == LargeFiles && in.Attr.Size >= minCachedSize:
-		h.Direct = in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0 // another host may be writing
-	}
+	in := h.Inode
+	h.ChooseCaching(c.isDirect(h), h.KeepsPages)
 	if h.Read && h.Write && in.Mapping == nil && c.pager != nil {
 		in.Mapping = &inode.Mapping{Inode: in, Epoch: 1}
-		in.Mapping.Bases, h.Keep = c.bases.NewFile(in.Mapping), false // the pages have no bases
+		in.Mapping.Bases = c.bases.NewFile(in.Mapping)
+		h.ChooseCaching(h.Direct, false) // the pages have no bases
 		// A snapshot recalls pages only from writers and known mappings. If a revoke has taken Fw
 		// since the open's reply, its answer has not mentioned this mapping.
 		if !in.Holds(caps.FileWr) {
@@ -61,6 +53,20 @@ func (c *Cache) Opened(h *inode.Handle) {
 	}
 	in.Save()
 	c.NoteShared(in)
+}
+
+func (c *Cache) isDirect(h *inode.Handle) bool {
+	switch in, policy := h.Inode, c.Policy(); {
+	case !h.Read || h.Append || c.notifier != nil && !c.notifier.Grows():
+		return true
+	case policy == Mappable:
+		return false
+	case in.Attr.Size == 0 && c.pager != nil:
+		return true // the kernel would answer a cached read itself, and the access time would stay
+	case policy == LargeFiles && in.Attr.Size >= minCachedSize:
+		return in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0 // another host may be writing
+	}
+	return h.Direct
 }
 
 // Closed follows the close of a handle.

@@ -116,9 +116,9 @@ func (l *Log) TakeUnreported(o *op.Op, ino wire.Ino) error {
 		if file.Ino != ino {
 			continue
 		}
-		if file.Lock(o); !file.Errors.Reported {
-			file.Errors.Reported = true
-			return file.Errors.Last
+		file.Lock(o)
+		if file.Errors.Report() {
+			return file.Errors.Last()
 		}
 	}
 	return nil

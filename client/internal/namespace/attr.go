@@ -96,16 +96,7 @@ func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
 		!in.Knows(wire.MaskFile) || !in.Cap.Issued().Has(caps.FileExcl|caps.FileWr) {
 		return false
 	}
-	a, now := &in.Attr, wire.TimeOf(time.Now())
-	if atime, _ := in.SetTimes(set, to, now); atime {
-		in.Dirty.Include(wire.SetAtime)
-	}
-	if a.Ctime = wire.MaxTime(a.Ctime, now); set&wire.SetCtime != 0 {
-		a.Ctime = wire.MaxTime(a.Ctime, to.Ctime)
-	}
-	in.TimeSeq++
-	in.MarkDirty()
-	in.SaveSetAttrs()
+	in.SetTimesLocally(set, to, wire.TimeOf(time.Now()))
 	return true
 }
 
@@ -136,7 +127,7 @@ func (n *Namespace) ChangeXattr(o *op.Op, in *inode.Inode, r *wire.Request) erro
 	}
 	cl, err := n.Permit.AsOwner(o, in, r)
 	if cl.Release(); err == nil && (cl.Reply.Target == nil || !cl.Reply.Target.HasXattrs) {
-		in.Fresh &^= wire.MaskXattr | wire.MaskAuth
+		in.MarkStale(wire.MaskXattr | wire.MaskAuth)
 	}
 	return err
 }

@@ -210,7 +210,7 @@ func (n *Namespace) openCreated(o *op.Op, dir *inode.Inode, cl *request.Call, r 
 		in.Inline.Permit(m.InlineMax)
 	}
 	if r.Op == wire.OpTmpfile {
-		in.Quota.Realm = dir.Quota.Realm
+		in.Quota.Assume(dir.Quota.Realm())
 	}
 	if m.Far != nil { // its rank has opened nothing yet
 		err = n.Requests.Fetch(o, in, inode.StatMask)

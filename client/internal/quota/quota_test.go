@@ -26,7 +26,7 @@ func run(t *testing.T, test func(*ct.World, scene)) {
 		w.AddData()
 		s := scene{w, &quota.Quotas{Env: w.Env, Sessions: w.Sessions, Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps,
 			Data: w.Data}, w.File(7, ct.Sole)}
-		s.in.Quota.Realm = realm
+		s.in.Quota.Assume(realm)
 		x := s.grow(1)
 		s.grant(0)
 		s.grant(101)
@@ -87,7 +87,8 @@ func TestRecallCountsWhatTheRanksCannotSee(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
 		var inProgress quota.Charge
 		w.Go(s.in, func(o *op.Op) error { return s.q.Grow(o, &inProgress, s.in, 30) }).Ends(nil)
-		s.in.Attr.Size, s.in.Quota.Unlinked = 500, true
+		s.in.Attr.Size = 500
+		s.in.Quota.Unlink()
 		s.in.Use.Open(capstate.Opens{Write: 1})
 		s.in.Activate()
 		s.recall()
@@ -100,7 +101,8 @@ func TestRenameStaysWithinItsQuotas(t *testing.T) {
 	for to, want := range map[wire.Ino]error{realm: nil, 0: syscall.EXDEV} {
 		run(t, func(w *ct.World, s scene) {
 			from := w.Cache(ct.DirStat(8, ct.Shared))
-			from.Quota.Realm, w.Root.Quota.Realm = realm, to
+			from.Quota.Assume(realm)
+			w.Root.Quota.Assume(to)
 			w.Go(from, func(o *op.Op) error {
 				return s.q.Name(o, &quota.Charge{}, from, &wire.Request{Op: wire.OpRename, NewDir: wire.RootIno})
 			}).Ends(want)
@@ -123,7 +125,7 @@ func TestResetForgetsTheAllowance(t *testing.T) {
 
 func TestStatfsShowsTheQuotaOfTheRoot(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
-		w.Root.Quota.Realm = realm
+		w.Root.Quota.Assume(realm)
 		st := wire.Statfs{Total: 1 << 40, Avail: 200}
 		x := w.Go(nil, func(o *op.Op) error { return s.q.Limit(o, &st) })
 		s.grant(0)

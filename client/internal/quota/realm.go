@@ -110,7 +110,7 @@ func (q *Quotas) realm(k key) *realm {
 
 // unlimited reports whether in is known to lie in no realm.
 func (q *Quotas) unlimited(in *inode.Inode) bool {
-	return in.Quota.Realm == 0 && in.Quota.Gen == q.Inodes.QuotaGen.Load()
+	return in.Quota.Realm() == 0 && in.Quota.Gen() == q.Inodes.QuotaGen.Load()
 }
 
 // chain returns the realms with limits from ino upwards, up to the first that is not current.
@@ -143,8 +143,8 @@ func (q *Quotas) chain(ino wire.Ino, s scope) (limited []*realm, stale *realm) {
 
 // cached returns the quotas of in if they are known. It needs mu.
 func (q *Quotas) cached(in *inode.Inode, s scope) (limited []*realm, known bool) {
-	limited, stale := q.chain(in.Quota.Realm, s)
-	return limited, stale == nil && q.trusts(in.Quota.Gen, in.At)
+	limited, stale := q.chain(in.Quota.Realm(), s)
+	return limited, stale == nil && q.trusts(in.Quota.Gen(), in.At)
 }
 
 // of returns the quotas that apply to in, innermost first.
@@ -159,19 +159,19 @@ func (q *Quotas) of(o *op.Op, in *inode.Inode, s scope) ([]*realm, error) {
 	}
 	defer o.SetExclusive(o.SetExclusive(true))
 	for misses := 0; ; {
-		if gen := q.Inodes.QuotaGen.Load(); !q.trusts(in.Quota.Gen, in.At) {
+		if gen := q.Inodes.QuotaGen.Load(); !q.trusts(in.Quota.Gen(), in.At) {
 			if err := q.Requests.Run(o, &wire.Request{Op: wire.OpGetattr, Ino: in.Ino}); err != nil && !noQuota(err) {
 				return nil, err
 			}
-			in.Quota.Gen = max(in.Quota.Gen, gen)
+			in.Quota.Confirm(gen)
 		}
-		limited, stale := q.chain(in.Quota.Realm, s)
+		limited, stale := q.chain(in.Quota.Realm(), s)
 		if stale == nil {
 			return limited, nil
 		}
 		switch _, err := q.ask(o, stale, wire.QuotaRequest{}); {
 		case err == nil:
-		case errors.Is(err, syscall.ESTALE) && !in.Quota.Unlinked && misses < maxMisses:
+		case errors.Is(err, syscall.ESTALE) && !in.Quota.Unlinked() && misses < maxMisses:
 			misses++ // it was removed, so the chain has changed
 			q.Inodes.QuotaGen.Add(1)
 		case noQuota(err):

@@ -29,13 +29,13 @@ func (q *Quotas) mayBeInUse(in *inode.Inode) bool {
 
 // MayBeUnlinked reports whether in may be in use and has no name, or could lose it without a revoke.
 func (q *Quotas) MayBeUnlinked(in *inode.Inode) bool {
-	return (in.Quota.Unlinked || !in.Cap.Issued().Has(caps.LinkShared)) && q.mayBeInUse(in)
+	return (in.Quota.Unlinked() || !in.Cap.Issued().Has(caps.LinkShared)) && q.mayBeInUse(in)
 }
 
 // Join does not wait. Its requests precede whatever the caller sends next, such as the answer to the
 // revoke that lets an unlink go ahead.
 func (q *Quotas) Join(in *inode.Inode, uncounted bool) {
-	if in.Quota.Realm == 0 || !q.mayBeInUse(in) {
+	if in.Quota.Realm() == 0 || !q.mayBeInUse(in) {
 		return
 	}
 	if in.Activate(); !in.At.IsOpen() { // recalls and ticks look for it there
@@ -43,11 +43,11 @@ func (q *Quotas) Join(in *inode.Inode, uncounted bool) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	limited, stale := q.chain(in.Quota.Realm, scopeOf(in))
+	limited, stale := q.chain(in.Quota.Realm(), scopeOf(in))
 	if stale != nil {
 		limited = append(limited, stale)
 	}
-	if q.join(limited, uncounted); stale != nil || !q.trusts(in.Quota.Gen, in.At) {
+	if q.join(limited, uncounted); stale != nil || !q.trusts(in.Quota.Gen(), in.At) {
 		q.joinSoon(in)
 	}
 }
@@ -134,10 +134,10 @@ func (q *Quotas) OnRecall(s *session.Session, m *wire.QuotaRecall) {
 
 // mayLieIn errs towards yes.
 func (q *Quotas) mayLieIn(in *inode.Inode, r *realm) bool {
-	if r.owner != wire.Everyone && in.Quota.Realm != 0 && !in.Knows(wire.MaskAuth) {
+	if r.owner != wire.Everyone && in.Quota.Realm() != 0 && !in.Knows(wire.MaskAuth) {
 		return true
 	}
-	limited, stale := q.chain(in.Quota.Realm, scopeOf(in))
+	limited, stale := q.chain(in.Quota.Realm(), scopeOf(in))
 	return stale != nil || slices.Contains(limited, r)
 }
 
@@ -164,7 +164,7 @@ func (q *Quotas) follow(o *op.Op, r *realm) error {
 func (q *Quotas) flush(o *op.Op, r *realm, release *wire.QuotaRelease) error {
 	var files []*inode.Inode
 	for _, in := range q.filesIn(r) {
-		unused := in.Quota.Unlinked && !in.Used()
+		unused := in.Quota.Unlinked() && !in.Used()
 		if unused && in.HeldElsewhere && (in.Buffer != nil || in.Dirty.Unsent() || in.Dirty.Flushes() > 0) {
 			release.Busy = release.Busy.Plus(wire.QuotaAmount{Bytes: in.Attr.Size})
 		}
@@ -196,7 +196,7 @@ func (q *Quotas) flush(o *op.Op, r *realm, release *wire.QuotaRelease) error {
 func (q *Quotas) reportUnlinked(o *op.Op, r *realm, m *wire.QuotaRelease) error {
 	sizes := map[*inode.Inode]uint64{}
 	for _, in := range q.filesIn(r) {
-		if !q.mayBeInUse(in) || !in.Quota.Unlinked && in.Knows(wire.MaskLink) {
+		if !q.mayBeInUse(in) || !in.Quota.Unlinked() && in.Knows(wire.MaskLink) {
 			continue
 		}
 		size, err := q.peekSize(o, in)
@@ -207,7 +207,7 @@ func (q *Quotas) reportUnlinked(o *op.Op, r *realm, m *wire.QuotaRelease) error 
 		case err != nil:
 			return err
 		case !q.MayBeUnlinked(in) || !slices.Contains(limited, r):
-		case !in.Quota.Unlinked:
+		case !in.Quota.Unlinked():
 			m.Stay = true
 		default:
 			sizes[in] = size
@@ -217,8 +217,8 @@ func (q *Quotas) reportUnlinked(o *op.Op, r *realm, m *wire.QuotaRelease) error 
 		return err
 	}
 	for in, size := range sizes {
-		if !in.Use.Opens().Any() && (!in.Quota.InUse || !q.mayBeInUse(in)) {
-			m.Stay = m.Stay || in.Quota.Asking
+		if !in.Use.Opens().Any() && (!in.Quota.InUse() || !q.mayBeInUse(in)) {
+			m.Stay = m.Stay || in.Quota.Asking()
 			continue
 		}
 		file := wire.UnlinkedFile{Ino: in.Ino, Bytes: size + xattrBytes(in.Xattrs...)}
@@ -235,12 +235,12 @@ func (q *Quotas) reportUnlinked(o *op.Op, r *realm, m *wire.QuotaRelease) error 
 // reached within usesLimit keeps its last answer.
 func (q *Quotas) askKernel(o *op.Op, unlinked []*inode.Inode) error {
 	kernel := q.Kernel
-	unlinked = slices.DeleteFunc(unlinked, func(in *inode.Inode) bool { return in.Use.Opens().Any() || in.Quota.Asking })
+	unlinked = slices.DeleteFunc(unlinked, func(in *inode.Inode) bool { return in.Use.Opens().Any() || in.Quota.Asking() })
 	if kernel == nil || len(unlinked) == 0 {
 		return nil
 	}
 	for _, in := range unlinked {
-		in.Quota.Asking = true
+		in.Quota.AskKernel()
 	}
 	asked, done := context.WithTimeout(context.Background(), usesLimit)
 	go func() {
@@ -249,7 +249,7 @@ func (q *Quotas) askKernel(o *op.Op, unlinked []*inode.Inode) error {
 			in.Run("", func(o *op.Op) {
 				isDir, used := in.IsDir(), false
 				o.Unlocked(func() { used = kernel.Uses(in.Ino, isDir) })
-				in.Quota.InUse, in.Quota.Asking = used, false
+				in.Quota.KernelAnswered(used)
 			})
 		}
 	}()
@@ -260,7 +260,7 @@ func (q *Quotas) askKernel(o *op.Op, unlinked []*inode.Inode) error {
 // because a writer that would have to give one up may be waiting for the recall.
 func (q *Quotas) peekSize(o *op.Op, in *inode.Inode) (uint64, error) {
 	known := in.Use.Opens().Write > 0 || in.Knows(wire.MaskFile)
-	if known && in.Quota.Unlinked && !in.IsDir() {
+	if known && in.Quota.Unlinked() && !in.IsDir() {
 		return in.Attr.Size, nil
 	}
 	switch m, err := q.Requests.Ask(o, &wire.Request{Op: wire.OpGetattr, Ino: in.Ino}); {

@@ -323,7 +323,7 @@ func (r *reclaim) changeLost(req *wire.Request, path string) {
 
 func (r *reclaim) restart(cl *request.Call) {
 	switch req, in := cl.Req, r.Inodes.Get(cl.Req.Ino); {
-	case req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock && in != nil && in.Errors.LocksLost == r.life:
+	case req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock && in != nil && in.Errors.LocksLost() == r.life:
 		cl.Fail(op.ErrLost)
 	case cl.Cancelled: // a signal has ended this wait for a lock, and no rank has it any more
 		cl.Reply = &wire.Reply{Errno: uint32(syscall.EINTR)}

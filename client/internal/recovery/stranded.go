@@ -92,15 +92,12 @@ func (r *reclaim) reopen(o *op.Op, f *strandedFile) error {
 }
 
 func (r *reclaim) rebuffer(f *strandedFile) {
-	in, a := f.in, &f.in.Attr
+	in := f.in
 	for _, e := range f.data {
 		r.Data.Put(in, e.Data, e.Off)
 	}
 	f.data, f.unstored = nil, false
-	a.Size, a.Sparse = max(a.Size, f.attr.Size), a.Sparse || f.attr.Sparse
-	a.Mtime, a.Atime, in.TimeSeq = f.attr.Mtime, f.attr.Atime, max(in.TimeSeq, f.timeSeq)+1
-	in.Dirty.Include(f.set | wire.SetSize)
-	in.MarkDirty()
+	in.Reapply(f.attr, f.set, f.timeSeq)
 	r.Data.Flush(in)
 }
 
@@ -108,7 +105,8 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 func (r *reclaim) lose(f *strandedFile) {
 	in, losses := f.in, r.Data.Losses
 	if f.unlocked && !in.Locks.Empty() {
-		r.lostLocks, in.Errors.LocksLost = true, r.life
+		r.lostLocks = true
+		in.Errors.LoseLocks(r.life)
 		in.Locks.Clear(in.LockMirror())
 		for _, l := range f.asked {
 			r.Locks.UnlockOwner(in, l.Owner, l.Flock)

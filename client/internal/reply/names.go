@@ -39,10 +39,10 @@ func (a *Applier) Apply(o *op.Op, cl *request.Call, x Inodes) {
 	case r.Op != wire.OpLookup && dentry.NamesEntry(r.Op) && m.Errno == 0:
 		a.applyChange(cl, dir, cmp.Or(x.NewDir, dir))
 		if x.Dir == dir && m.Dir.Valid&wire.MaskFile != 0 {
-			dir.Fresh |= wire.MaskFile
+			dir.MarkFresh(wire.MaskFile)
 		}
 		if x.Dir2 != nil && m.Dir2.Valid&wire.MaskFile != 0 {
-			x.Dir2.Fresh |= wire.MaskFile
+			x.Dir2.MarkFresh(wire.MaskFile)
 		}
 	}
 }
@@ -50,9 +50,8 @@ func (a *Applier) Apply(o *op.Op, cl *request.Call, x Inodes) {
 func (a *Applier) applyTarget(cl *request.Call) {
 	in, st := cl.Target, cl.Reply.Target
 	if st == nil { // it belongs to another rank, which gives its attributes and caps
-		if a.Caps.HeardAt(in, a.Sessions.With(cl.Reply.Far.Rank)); in.Seen == 0 {
-			in.Attr.Mode |= cl.Reply.Far.Type
-		}
+		a.Caps.HeardAt(in, a.Sessions.With(cl.Reply.Far.Rank))
+		in.LearnType(cl.Reply.Far.Type)
 		in.Ref()
 		return
 	}
@@ -65,7 +64,7 @@ func (a *Applier) applyTarget(cl *request.Call) {
 	}
 	a.Caps.ApplyStat(cl.Session, in, st)
 	if in.Ref(); cl.Predates(in) {
-		in.Fresh &^= wire.MaskFile
+		in.MarkStale(wire.MaskFile)
 	}
 }
 
@@ -73,7 +72,7 @@ func (a *Applier) applyChange(cl *request.Call, dir, newDir *inode.Inode) {
 	switch r, m, in := cl.Req, cl.Reply, cl.Target; {
 	case r.Op == wire.OpUnlink || r.Op == wire.OpRmdir:
 		if a.changed(cl, dir, r.Name, 0, m.Lease); in != nil && r.Op == wire.OpRmdir {
-			in.Attr.Nlink = 0
+			in.DirRemoved()
 		}
 	case r.Op == wire.OpRename:
 		a.renamed(cl, dir, newDir)
@@ -110,7 +109,7 @@ func (a *Applier) learn(cl *request.Call, dir *inode.Inode, name string, ino wir
 func (a *Applier) changed(cl *request.Call, dir *inode.Inode, name string, ino wire.Ino, lease *wire.Lease) {
 	dir.AsDir().Names.Changed()
 	a.learn(cl, dir, name, ino, lease)
-	dir.Fresh &^= wire.MaskFile
+	dir.MarkStale(wire.MaskFile)
 }
 
 // renamed moves what is known of two names. The reply does not say what they lead to now, so both are
@@ -164,7 +163,7 @@ func (a *Applier) learnListing(o *op.Op, cl *request.Call, dir *inode.Inode) {
 		o.Unlock(mark)
 	}
 	if age := dir.Age(); cl.Predates(dir) {
-		dir.Fresh &^= wire.MaskFile
+		dir.MarkStale(wire.MaskFile)
 	} else if !cl.PredatesFs(dir) {
 		cl.Age = age
 	}

@@ -154,8 +154,9 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 		if errno != 0 { // the cache shows a change that has not happened
 			in.Fail(syscall.EIO)
 			a.Caps.Void(in, false)
-			if in.Fresh &= wire.MaskFile; in.IsDir() {
-				in.Fresh = 0
+			in.MarkStale(^wire.MaskFile)
+			if in.IsDir() {
+				in.MarkStale(wire.MaskFile)
 			}
 		}
 		truncates := cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0

@@ -22,7 +22,7 @@ type Handle struct {
 
 // NewHandle returns one that has not looked at its inode yet.
 func (v *View) NewHandle(ino wire.Ino) *Handle {
-	return &Handle{Handle: inode.Handle{Inode: v.Inodes.Immutable(ino), Life: v.Sessions.Life, Read: true, Keep: true}}
+	return &Handle{Handle: inode.Handle{Inode: v.Inodes.Immutable(ino), Life: v.Sessions.Life, Read: true, KeepsPages: true}}
 }
 
 // Open opens for reading.
@@ -54,11 +54,12 @@ func (v *View) attach(o *op.Op, h *Handle) (*node, error) {
 		return nil, cmp.Or(err, error(syscall.EACCES))
 	}
 	if st := n.stat(); h.node.CompareAndSwap(nil, n) {
-		in.Describe(st)
-		in.Locate(n.parent, n.name)
+		var version uint64
 		if n.id == number(n.snap.id, st.Ino) { // the disk cache relies on the two to name one file for ever
-			in.Version = uint64(n.snap.id)
+			version = uint64(n.snap.id)
 		}
+		in.Describe(st, version)
+		in.Locate(n.parent, n.name)
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		if n.opens++; n.opens == 1 && in.IsFile() {
@@ -72,9 +73,8 @@ func (v *View) attach(o *op.Op, h *Handle) (*node, error) {
 func (v *View) Release(o *op.Op, h *Handle) {
 	h.Inode.Lock(o)
 	h.Inode.Use.CloseAll()
-	if v.Files.DropCached(h.Inode); h.Saved != nil {
-		v.Env.State.Files.Remove(h.Saved)
-	}
+	v.Files.DropCached(h.Inode)
+	h.Close()
 	if n := h.node.Swap(nil); n != nil {
 		v.mu.Lock()
 		if n.opens--; n.opens == 0 {

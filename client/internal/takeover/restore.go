@@ -2,7 +2,6 @@ package takeover
 
 import (
 	"errors"
-	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -23,18 +22,7 @@ func (r *Resumption) restoreInodes() {
 			r.state.Inodes.Remove(saved)
 			continue
 		}
-		in := r.Inodes.Ensure(saved.Ino)
-		in.Locate(saved.Parent, "")
-		in.Saved, in.Quota.Realm = saved, saved.Realm
-		in.Cap.Inherit(false)
-		in.Attr = wire.Attr{Size: saved.Size, Mode: saved.Mode, UID: saved.UID, GID: saved.GID, Nlink: saved.Nlink}
-		// Striping comes with the caps, without which no object is addressed.
-		in.Layout, in.TruncSeq = wire.PlainLayout(saved.Pool, saved.ObjectSize), saved.TruncSeq
-		in.Errors = inode.Errors{Seq: saved.Errors, Last: op.ErrLost, Reported: saved.ErrorReported, LocksLost: saved.LocksLost}
-		if saved.Errno != 0 {
-			in.Errors.Last = syscall.Errno(saved.Errno)
-		}
-		in.Kernel.Restore(saved)
+		r.Inodes.Ensure(saved.Ino).Restore(saved)
 		r.Sessions.Life = max(r.Sessions.Life, saved.LocksLost)
 	}
 	r.Inodes.Root = r.Inodes.Ensure(r.state.LiveRoot())
@@ -51,7 +39,7 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 		}
 		in := r.Inodes.Ensure(saved.Ino)
 		h := r.Files.NewHandle(in, fileio.Mode{Read: saved.Read, Write: saved.Write, Append: saved.Append})
-		h.Saved, h.Life, h.ErrorsSeen, h.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
+		h.Restore(saved)
 		in.Locate(in.Location().Parent, saved.Name.String())
 		in.Kernel.RestoreOpen()
 		in.Cap.Inherit(!in.IsDir())

@@ -64,8 +64,8 @@ func TestRefusedFlightIsKeptUntilItBlocksSomebody(t *testing.T) {
 		in.Changed.Next()
 		refuse()
 	}
-	if used, _ := w.Budget.Used(); in.Errors.Last != syscall.ENOSPC || used.Memory != 0 || osd.writes != 7 {
-		t.Errorf("error %v after %d writes, %d bytes still counted", in.Errors.Last, osd.writes, used.Memory)
+	if used, _ := w.Budget.Used(); in.Errors.Last() != syscall.ENOSPC || used.Memory != 0 || osd.writes != 7 {
+		t.Errorf("error %v after %d writes, %d bytes still counted", in.Errors.Last(), osd.writes, used.Memory)
 	}
 }
 

@@ -1,0 +1,119 @@
+package inode
+
+import (
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/readahead"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+)
+
+// Handle is an open file or directory, guarded by the inode's lock. Only its methods change the
+// fields that name no owner.
+type Handle struct {
+	Inode               *Inode
+	Life                uint64 // of the client when it was opened
+	Read, Write, Append bool
+	Lazy                bool
+	Direct, KeepsPages  bool // as chosen at the open: it bypasses the kernel's pages; those may stay
+	Listed              bool // namespace: the directory's last rows were returned
+	CheckedCaps         bool // permission: security.capability was asked for
+	Cursor              dentry.Cursor
+	Stream              readahead.Stream
+
+	errorsSeen uint64
+	saved      *mountstate.File
+}
+
+// Opens is the handle's share of its inode's counts.
+func (h *Handle) Opens() capstate.Opens {
+	count := func(is bool) int {
+		if is {
+			return 1
+		}
+		return 0
+	}
+	return capstate.Opens{Read: count(h.Read), Write: count(h.Write), ReadWrite: count(h.Read && h.Write),
+		Append: count(h.Append), Lazy: count(h.Lazy)}
+}
+
+// BecomeAppending follows O_APPEND that was set after the open. The inode's counts follow.
+func (h *Handle) BecomeAppending() {
+	if !h.Append {
+		h.Append = true
+		h.Inode.Use.Open(capstate.Opens{Append: 1})
+	}
+}
+
+// BecomeLazy makes a handle for writing lazy, and reports whether it was not before.
+func (h *Handle) BecomeLazy() bool {
+	if !h.Write || h.Lazy {
+		return false
+	}
+	h.Lazy = true
+	h.Inode.Use.Open(capstate.Opens{Lazy: 1})
+	return true
+}
+
+// ChooseCaching says how the handle uses the kernel's pages. It must precede the reply to the open,
+// since the kernel fixes both then (F8).
+func (h *Handle) ChooseCaching(direct, keepsPages bool) { h.Direct, h.KeepsPages = direct, keepsPages }
+
+// SkipReportedErrors follows the open. As on Linux, a new handle reports an earlier loss only if
+// nobody has heard of it.
+func (h *Handle) SkipReportedErrors() {
+	if e := &h.Inode.Errors; e.reported {
+		h.errorsSeen = e.seq
+	}
+}
+
+// Lost returns ErrLost if the file's locks were lost since it was opened.
+func (h *Handle) Lost() error {
+	if h.Life < h.Inode.Errors.locksLost {
+		return op.ErrLost
+	}
+	return nil
+}
+
+// TakeError returns the loss that h has not reported yet.
+func (h *Handle) TakeError() error {
+	e := &h.Inode.Errors
+	if h.errorsSeen >= e.seq {
+		return h.Lost()
+	}
+	h.errorsSeen = e.seq
+	e.Report()
+	if h.saved != nil {
+		h.saved.ErrorsSeen = e.seq
+		h.Inode.Save()
+	}
+	return e.last
+}
+
+// Save mirrors the handle for a successor process under the kernel's number, until Close.
+func (h *Handle) Save(state *mountstate.State, number uint64, direct bool) {
+	at := h.Inode.Location()
+	h.saved = state.Files.Add(mountstate.File{Handle: number, Ino: h.Inode.Ino, Life: h.Life, ErrorsSeen: h.errorsSeen,
+		Read: h.Read, Write: h.Write, Append: h.Append, Direct: direct})
+	h.saved.Name.Set(at.Name)
+	if h.Inode.InSnapshot() { // it can lose nothing, and the successor needs its directory
+		h.saved.ErrorsSeen = uint64(at.Parent)
+	}
+}
+
+// Restore makes a new handle continue one that the mount's previous process has saved.
+func (h *Handle) Restore(saved *mountstate.File) {
+	h.saved = saved
+	if !h.Inode.InSnapshot() {
+		h.Life, h.errorsSeen, h.Direct = saved.Life, saved.ErrorsSeen, saved.Direct
+	}
+}
+
+// Close ends the mirror. The caller has removed the handle from the inode's counts.
+func (h *Handle) Close() {
+	if h.saved != nil {
+		h.Inode.table.Env.State.Files.Remove(h.saved)
+	}
+	h.saved = nil
+	h.Lazy = false
+}
