@@ -160,7 +160,7 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	}
 	added, duty := in.Cap.Apply(c, owe)
 	if in.Mapping != nil && added.Has(caps.FileBuffer) {
-		in.Mapping.Epoch++
+		in.Mapping.GotFb()
 	}
 	if in.IsDir() && added.Has(caps.FileShared) {
 		in.AsDir().Names.GainFs()

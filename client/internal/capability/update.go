@@ -39,8 +39,7 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 		u.Retained |= caps.FileExcl
 	}
 	if mapping := in.Mapping; mapping != nil {
-		u.Stores, u.Undrained = mapping.WriteBacks > 0, mapping.Undrained
-		mapping.Undrained = false
+		u.Stores, u.Undrained = mapping.WriteBacks() > 0, mapping.TakeUndrained()
 	}
 	u.Claim = in.Use.Claim(u.Wanted)
 	c.Report(u.Wanted)

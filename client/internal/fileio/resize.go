@@ -76,7 +76,7 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 		return nil, nil
 	}
 	if in.Mapping != nil {
-		in.Mapping.KeepsData = r.Attr.Size > 0
+		in.Mapping.BeginTruncate(r.Attr.Size)
 	}
 	in.Changes.BeginTruncate()
 	defer in.Changes.EndTruncate()

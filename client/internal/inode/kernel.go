@@ -3,8 +3,6 @@ package inode
 import (
 	"time"
 
-	"github.com/capstan-fs/capstan/client/internal/extent"
-	"github.com/capstan-fs/capstan/client/internal/pagebase"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -87,56 +85,3 @@ func (in *Inode) HasStalePages() bool {
 func (in *Inode) MayHaveDirtyHoles() bool {
 	return in.Use.Opens().ReadWrite > 0 && in.Kernel.Holes.Unflushed()
 }
-
-// Asking surrounds a request of a write that may own a page. A revoke then does not wait for the page.
-func (in *Inode) Asking(ask func() error) error {
-	if m := in.Mapping; m != nil {
-		m.Asking++
-		defer func() { m.Asking-- }()
-		if in.Kernel.Draining() {
-			in.Changed.Wake()
-		}
-	}
-	return ask()
-}
-
-// Mapping is the state of a file that is open for reading and writing, and so may be mapped.
-type Mapping struct {
-	Inode *Inode
-	Bases pagebase.File[*Mapping]
-	Epoch pagebase.Epoch // rises when Fb is granted
-	IOs   []*PageIO
-
-	Fills, Flushed uint64 // pages were filled so often, and so many of these fills were dropped again
-	Written        int    // bytes through the page cache
-	WriteBacks     uint64
-	LastWrite      uint64 // clock of Bases when the last write through the page cache ended
-
-	// Current bases are evicted without their pages, which then must not outlive Fb.
-	Baseless     uint64 // Fills at the last such eviction
-	BaselessLife uint64 // of the client then; 0: they have outlived it
-
-	Undrained bool // the revoke in progress takes all file caps, but has had to leave pages
-	KeepsData bool // the truncation in progress is not to size 0
-	Waiting   int  // write-backs that wait for Fw
-	Asking    int  // see Inode.Asking
-}
-
-// PageIO is a READ into the page cache, or a change of the file, in progress.
-type PageIO struct {
-	extent.Range
-	Read  bool
-	Raced []extent.Range // of overlapping operations of the other kind
-}
-
-func (m *Mapping) MayBeDirty() bool  { return m != nil && m.Fills > m.Flushed }
-func (m *Mapping) HasBaseless() bool { return m != nil && m.Baseless > m.Flushed }
-func (m *Mapping) NoteBaseless()     { m.Baseless, m.BaselessLife = m.Fills, m.Inode.table.Sessions.Life }
-
-// Lost reports whether pages without a base have outlived Fb.
-func (m *Mapping) Lost() bool {
-	return m.HasBaseless() && m.BaselessLife != m.Inode.table.Sessions.Life
-}
-
-// RevokeAwaitsTruncate reports whether a revoke must wait for the pages despite a truncation.
-func (m *Mapping) RevokeAwaitsTruncate() bool { return m.HasBaseless() && m.KeepsData }

@@ -10,7 +10,7 @@ type Quota struct {
 	inUse, asking bool
 }
 
-// Realm is the innermost directory with a quota above the inode, or 0.
+// Realm is that of wire.InodeStat: the first directory from the inode upwards that may have a quota.
 func (q *Quota) Realm() wire.Ino { return q.realm }
 
 // Gen is the Table's QuotaGen under which that was learned.

@@ -81,14 +81,14 @@ func (c *Cache) drainPages(o *op.Op, in *inode.Inode) {
 	d := &drain{Cache: c, in: in, m: cmp.Or(in.Mapping, &inode.Mapping{}), wroteAt: time.Now()}
 	d.progressAt = d.wroteAt
 	d.exact = in.Mapping != nil && in.Cap.Pending()&caps.FileMask == 0
-	d.writeBacks = d.m.WriteBacks
+	d.writeBacks = d.m.WriteBacks()
 	k.BeginDrain(in.Mapping != nil, d.exact)
 	in.Changed.Wake()
-	if w, can := c.pager.(Widener); can && d.exact && d.m.WriteBacks > 0 {
+	if w, can := c.pager.(Widener); can && d.exact && d.m.WriteBacks() > 0 {
 		o.Unlocked(w.Widen)
 	}
 
-	fills, mappedFills := k.Fills(), d.m.Fills
+	fills, mappedFills := k.Fills(), d.m.Fills()
 	ended := d.drop(o, extent.Whole)
 	for pass := 1; ended && k.Gate.HasFilled() && pass < maxPasses; pass++ {
 		ended = d.drop(o, k.Gate.TakeFilled())
@@ -97,7 +97,7 @@ func (c *Cache) drainPages(o *op.Op, in *inode.Inode) {
 	k.EndDrain()
 	switch {
 	case whole && d.exact:
-		noteDropped(in, d.m, k.Fills(), d.m.Fills)
+		noteDropped(in, d.m, k.Fills(), d.m.Fills())
 	case ended:
 		noteDropped(in, d.m, fills, mappedFills)
 	default:
@@ -106,7 +106,7 @@ func (c *Cache) drainPages(o *op.Op, in *inode.Inode) {
 			o.Unlocked(func() { n.Attrs(in.Ino) })
 		}
 	}
-	d.m.Undrained = d.exact && !whole
+	d.m.EndDrain(d.exact && !whole)
 }
 
 // drop returns when the pages of r are gone, or false if it has given up.
@@ -147,7 +147,7 @@ func (d *drain) drop(o *op.Op, r extent.Range) bool {
 func (d *drain) plan(r extent.Range) []extent.Range {
 	in := d.in
 	parts := r.Without(in.Kernel.Reads.Blocked())
-	if d.m.WriteBacks == 0 || in.Cap.Implemented().Has(caps.FileBuffer) {
+	if d.m.WriteBacks() == 0 || in.Cap.Implemented().Has(caps.FileBuffer) {
 		return parts
 	}
 	step := max(in.Attr.Size/drainParts/minPartBytes, 1) * minPartBytes
@@ -165,12 +165,12 @@ func (d *drain) plan(r extent.Range) []extent.Range {
 // stuck lets held requests go if the kernel may be waiting for them, and reports whether to give up.
 func (d *drain) stuck() bool {
 	in, m := d.in, d.m
-	reading := slices.ContainsFunc(m.IOs, func(io *inode.PageIO) bool {
+	reading := slices.ContainsFunc(m.IOs(), func(io *inode.PageIO) bool {
 		return io.Read && !slices.Contains(in.Kernel.Reads.Blocked(), io.Range)
 	})
 	switch {
-	case m.WriteBacks > d.writeBacks || in.Use.Writes() > 0:
-		d.writeBacks = m.WriteBacks
+	case m.WriteBacks() > d.writeBacks || in.Use.Writes() > 0:
+		d.writeBacks = m.WriteBacks()
 		d.wroteAt = time.Now()
 		d.progressAt = d.wroteAt
 	case reading && time.Since(d.wroteAt) >= dropLimit: // an OSD that does not answer must not get the mount evicted
@@ -196,7 +196,7 @@ func (d *drain) stuck() bool {
 }
 
 func (d *drain) giveUp() bool {
-	d.m.BaselessLife = 0
+	d.m.LoseBaseless()
 	d.env.Log.Warn().Stringer("ino", d.in.Ino).Msg("page invalidation is stuck in the kernel; the revoke goes on without it")
 	return true
 }
@@ -209,8 +209,8 @@ func (d *drain) waitsForRank() bool {
 		return false
 	}
 	truncates := in.Changes.Truncations() > 0 && !m.RevokeAwaitsTruncate()
-	lacksCaps := u.ParkedWrites() > m.Waiting && !in.Holds(caps.FileWr|caps.FileExcl)
-	asks := m.Asking > 0 && !m.HasBaseless()
+	lacksCaps := u.ParkedWrites() > m.Waiting() && !in.Holds(caps.FileWr|caps.FileExcl)
+	asks := m.Asking() && !m.HasBaseless()
 	lacksRegion := !in.Cap.InRegion(extent.Whole) && u.ParkedWrites()+u.ParkedReads() > 0
 	return truncates || lacksCaps || asks || lacksRegion
 }
@@ -236,6 +236,6 @@ func (c *Cache) dropParts(in *inode.Inode, parts []extent.Range) <-chan struct{}
 
 // noteDropped records that the pages of so many fills are gone.
 func noteDropped(in *inode.Inode, m *inode.Mapping, fills, mappedFills uint64) {
-	m.Flushed = max(m.Flushed, mappedFills)
+	m.Dropped(mappedFills)
 	in.Kernel.PagesDropped(fills)
 }

@@ -94,7 +94,7 @@ func (c *Cache) BeforeUnlock(o *op.Op) error {
 // BeforeFsync drops, at an msync, the pages that other hosts can outdate without notice. A later store
 // that equals such a page would not be seen as a change.
 func (c *Cache) BeforeFsync(o *op.Op, in *inode.Inode) error {
-	if !in.Mapping.MayBeDirty() || !in.HasStalePages() || in.Mapping.WriteBacks == 0 {
+	if !in.Mapping.MayBeDirty() || !in.HasStalePages() || in.Mapping.WriteBacks() == 0 {
 		return nil
 	}
 	return c.WriteBack(o, in, extent.Whole)

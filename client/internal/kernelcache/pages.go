@@ -42,8 +42,7 @@ func (c *Cache) Opened(h *inode.Handle) {
 	in := h.Inode
 	h.ChooseCaching(c.isDirect(h), h.KeepsPages)
 	if h.Read && h.Write && in.Mapping == nil && c.pager != nil {
-		in.Mapping = &inode.Mapping{Inode: in, Epoch: 1}
-		in.Mapping.Bases = c.bases.NewFile(in.Mapping)
+		in.Mapping = inode.NewMapping(in, &c.bases)
 		h.ChooseCaching(h.Direct, false) // the pages have no bases
 		// A snapshot recalls pages only from writers and known mappings. If a revoke has taken Fw
 		// since the open's reply, its answer has not mentioned this mapping.
@@ -87,7 +86,7 @@ func (c *Cache) Closed(in *inode.Inode) {
 func (c *Cache) Filling(in *inode.Inode) {
 	in.Kernel.Fill(in.Holds(caps.FileCache))
 	if in.Mapping != nil {
-		in.Mapping.Fills++
+		in.Mapping.Fill()
 	}
 	in.Save()
 	c.NoteShared(in)
@@ -98,26 +97,11 @@ func epoch(m *inode.Mapping) pagebase.Epoch {
 	if !m.Inode.Cap.Issued().Has(caps.FileBuffer) {
 		return 0
 	}
-	return m.Epoch
+	return m.Epoch()
 }
 
 func mayLackBases(m *inode.Mapping) bool {
 	return epoch(m) != 0 && !m.Inode.Cap.Revoking() && !m.Lost()
-}
-
-func beginIO(m *inode.Mapping, r extent.Range, read bool) *inode.PageIO {
-	io := &inode.PageIO{Range: r, Read: read}
-	for _, other := range m.IOs {
-		if other.Read != read && other.Overlaps(r) {
-			io.Raced, other.Raced = append(io.Raced, other.Range), append(other.Raced, r)
-		}
-	}
-	m.IOs = append(m.IOs, io)
-	return io
-}
-
-func endIO(m *inode.Mapping, io *inode.PageIO) {
-	m.IOs = slices.DeleteFunc(m.IOs, func(x *inode.PageIO) bool { return x == io })
 }
 
 // need waits for the cap of a page READ or a write-back, so that no other host is buffering.
@@ -166,8 +150,8 @@ func (c *Cache) readPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 	var io *inode.PageIO
 	in.Use.NoteRead(c.env.Now())
 	if m != nil {
-		io = beginIO(m, r, true)
-		defer endIO(m, io)
+		io = m.BeginIO(r, true)
+		defer m.EndIO(io)
 		c.evictBases(o, m, int(r.Len()))
 	}
 	reads.Block(r)
@@ -230,7 +214,7 @@ func (c *Cache) evictBases(o *op.Op, of *inode.Mapping, n int) {
 		m, r := ch.File.Owner, extent.At(ch.Off, pagebase.ChunkSize)
 		mark := m.Inode.Lock(o)
 		switch clock := ch.File.Clock(); {
-		case slices.ContainsFunc(m.IOs, func(io *inode.PageIO) bool { return io.Overlaps(r) }):
+		case slices.ContainsFunc(m.IOs(), func(io *inode.PageIO) bool { return io.Overlaps(r) }):
 			// Its pages may be locked, by the caller too.
 		case !m.MayBeDirty():
 			ch.Drop(clock)
@@ -252,7 +236,7 @@ func (c *Cache) evictBases(o *op.Op, of *inode.Mapping, n int) {
 func (c *Cache) Drop(in *inode.Inode, r extent.Range) <-chan struct{} {
 	done, n, pager, fills := make(chan struct{}), c.notifier, c.pager, in.Kernel.Fills()
 	m := cmp.Or(in.Mapping, &inode.Mapping{})
-	mappedFills := m.Fills
+	mappedFills := m.Fills()
 	go func() {
 		defer close(done)
 		if pager != nil {

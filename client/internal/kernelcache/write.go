@@ -65,7 +65,7 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 // back before it, and mappings show it afterwards. Not every kernel does that itself.
 func (c *Cache) Bypass(o *op.Op, in *inode.Inode, r extent.Range, change func() error) error {
 	if m := in.Mapping; m != nil {
-		defer endIO(m, beginIO(m, r, false))
+		defer m.EndIO(m.BeginIO(r, false))
 		if m.MayBeDirty() && (m.Bases.Outdate(r.Off, r.End) || m.HasBaseless()) {
 			c.dropBriefly(o, in, r)
 		}
@@ -89,14 +89,14 @@ func (c *Cache) throughPages(o *op.Op, in *inode.Inode, data []byte, off uint64,
 	if m == nil {
 		return write()
 	}
-	io := beginIO(m, extent.At(off, len(data)), false)
-	defer endIO(m, io)
+	io := m.BeginIO(extent.At(off, len(data)), false)
+	defer m.EndIO(io)
 	var reread []extent.Range
 	for at, part := range pagebase.Split(off, data) {
-		if r := extent.At(at, len(part)); m.Bases.ReadByOther(at, m.LastWrite, o.PID) {
+		if r := extent.At(at, len(part)); m.Bases.ReadByOther(at, m.LastWrite(), o.PID) {
 			m.Bases.Outdate(r.Off, r.End)
 			reread = append(reread, r)
-		} else if m.Written += len(part); m.Written > maxWrittenBases && mayLackBases(m) && !m.Bases.Covers(at, part) {
+		} else if m.CountWritten(len(part)) > maxWrittenBases && mayLackBases(m) && !m.Bases.Covers(at, part) {
 			m.NoteBaseless()
 		} else {
 			m.Bases.Write(at, part, epoch(m))
@@ -113,7 +113,7 @@ func (c *Cache) throughPages(o *op.Op, in *inode.Inode, data []byte, off uint64,
 	for _, r := range slices.Clone(io.Raced) {
 		c.dropBriefly(o, in, extent.Between(max(r.Off, io.Off), min(r.End, io.End)))
 	}
-	m.LastWrite = m.Bases.Clock()
+	m.EndCachedWrite()
 	return err
 }
 
@@ -159,9 +159,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		return c.files.WritePages(o, in, data, off)
 	}
 	in.Use.NoteWrite(c.env.Now())
-	m.Waiting++
-	err := c.need(o, in, caps.FileWr)
-	if m.Waiting--; err != nil {
+	if err := m.AwaitFw(func() error { return c.need(o, in, caps.FileWr) }); err != nil {
 		return err
 	}
 	if m.Lost() && !m.Bases.Covers(off, data) {
@@ -186,8 +184,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 // rank must know for snapshots.
 func (c *Cache) wroteBack(m *inode.Mapping) {
 	m.Inode.Cap.NoteProgress()
-	m.WriteBacks++
-	if m.WriteBacks == 1 {
+	if m.WroteBack() {
 		c.files.Caps.Update(m.Inode)
 	}
 }

@@ -45,7 +45,7 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 		in.Cap.Inherit(!in.IsDir())
 		in.Use.Rest()
 		if handles[saved.Handle] = h; in.Mapping != nil && in.Saved.Mapped {
-			in.Mapping.Fills = 1
+			in.Mapping.RestorePages()
 		}
 	}
 	return handles
@@ -67,7 +67,7 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 	}
 	for _, ino := range r.open {
 		if in := r.Inodes.Get(ino); r.lacksBases(in) {
-			in.Mapping.Baseless = in.Mapping.Fills
+			in.Mapping.RestoreWithoutBases()
 		}
 	}
 	unflushed := map[*inode.Inode]uint64{}
