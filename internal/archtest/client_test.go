@@ -9,7 +9,7 @@ var clientComponents = []string{
 	"capstate dirtystate inlinestate blockmap dentry pagebase readahead diskcache",
 	"op",
 	"objio session pace kernelstate",
-	"buffer snapio changestate",
+	"buffer snapio changestate prefetchstate",
 	"inode",
 	"request loss usage",
 	"capability atime permission filelock",

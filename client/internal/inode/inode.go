@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/kernelstate"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/prefetchstate"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
@@ -51,24 +52,24 @@ type Inode struct {
 	Version           uint64 // of the content, by the last message about the cap; see ContentVersion
 	BufferedSize      uint64 // with another host's paused buffer; 0: there is none
 
-	At      *session.Session         // capability: the rank that owns it, as far as is known
-	Cap     capstate.Cap             // capability
-	Dirty   dirtystate.Attrs         // capability
-	Use     capstate.Use             // fileio
-	Changes changestate.Requests     // request, delegation
-	Buffer  *buffer.Buffer           // writeback; nil: nothing is buffered
-	Ahead   *readahead.File          // fileio
-	Blocks  blockmap.Cache           // fileio
-	Guess   Guess                    // prefetch
-	Hold    *Hold                    // prefetch
-	Inline  inlinestate.File         // inline
-	Quota   Quota                    // quota
-	Kernel  kernelstate.State[Inode] // kernelcache
-	Mapping *Mapping                 // kernelcache; set while the file is open for reading and writing
-	Locks   heldlocks.Set            // filelock
-	LockUID uint32                   // filelock: who asked for one last, for `capstan top`
-	Errors  Errors                   // loss
-	Dir     *Dir                     // nil until something is known of its entries
+	At        *session.Session         // capability: the rank that owns it, as far as is known
+	Cap       capstate.Cap             // capability
+	Dirty     dirtystate.Attrs         // capability
+	Use       capstate.Use             // fileio
+	Changes   changestate.Requests     // request, delegation
+	Buffer    *buffer.Buffer           // writeback; nil: nothing is buffered
+	Ahead     *readahead.File          // fileio
+	Blocks    blockmap.Cache           // fileio
+	Guess     prefetchstate.Guess      // prefetch
+	StatAhead *prefetchstate.StatAhead // prefetch
+	Inline    inlinestate.File         // inline
+	Quota     Quota                    // quota
+	Kernel    kernelstate.State[Inode] // kernelcache
+	Mapping   *Mapping                 // kernelcache; set while the file is open for reading and writing
+	Locks     heldlocks.Set            // filelock
+	LockUID   uint32                   // filelock: who asked for one last, for `capstan top`
+	Errors    Errors                   // loss
+	Dir       *Dir                     // nil until something is known of its entries
 
 	Stranded      bool // recovery: an eviction has taken its buffer, flushes or locks
 	MaybeUnlinked bool // trim: another host has changed its links while it was in use
@@ -102,36 +103,9 @@ type Dir struct {
 	Regain     capstate.Regain
 	Delegation Delegation
 	UsedAt     int64 // when a program last looked a name up, listed or changed it
-	Walk       Walk
+	Walk       prefetchstate.Walk
 	AskReadAt  int64 // dormant: the read delegation is not asked for before then
 }
-
-// Walk is how far package prefetch has come in a directory.
-type Walk struct {
-	Age               dentry.Age // of the listing that the indexes refer to
-	NextFile, NextDir int
-	Misses            int    // lookups that had to ask since the last listing
-	MissGen           uint64 // the generation of Names in which they were
-	Relisted          uint64 // the generation of Names in which it was listed for the caps of its files
-	Listing, Running  bool   // a prefetch of the directory itself, or of its entries, is under way
-
-	Lister   uint32 // the thread that began the last listing
-	NextStat int    // the row after its last stat that had to ask
-	StatAt   int64
-
-	LastName, NextName string // that was created last, and that would continue the series
-}
-
-// Hold is a getattr after which the rank keeps the attributes still for a moment.
-type Hold struct {
-	Call  *session.Call
-	At    *session.Session
-	Link  uint64
-	Until int64 // counted from before the request, so it ends before the rank's
-}
-
-// Guess is what was prefetched of an inode and is still unused: rows of a directory, or bytes of a file.
-type Guess struct{ Amount, At int64 }
 
 // Delegation is Fx on a directory.
 type Delegation struct {

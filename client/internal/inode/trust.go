@@ -6,7 +6,6 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
-	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
 	"github.com/capstan-fs/capstan/wire"
@@ -54,9 +53,7 @@ func (in *Inode) ContentVersion() uint64 {
 
 // HeldStill reports whether a stat may show the cached attributes, although no cap covers them.
 func (in *Inode) HeldStill() bool {
-	h := in.Hold
-	return h != nil && op.Fired(h.Call.Done) && h.Call.Reply != nil && h.Call.Reply.Held && in.table.Env.Now() < h.Until &&
-		in.At == h.At && in.At.LinkGen == h.Link && in.Usable() && !in.Used()
+	return in.StatAhead.Holds(in.At, in.table.Env.Now) && in.Usable() && !in.Used()
 }
 
 // HasFs reports whether Fs is issued.

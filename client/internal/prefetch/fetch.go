@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/prefetchstate"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,16 +15,19 @@ import (
 // reserveListing reports whether list may follow, and then must.
 func (w *Walker) reserveListing(dir *inode.Inode) bool {
 	s := &dir.AsDir().Walk
-	if s.Listing || !w.calm(dir) || !w.guess(dir, int64(dir.Attr.Size)+dirCost) {
+	if s.Listing() || !w.calm(dir) || !w.guess(dir, int64(dir.Attr.Size)+dirCost) {
 		return false
 	}
-	s.Listing, s.Misses = true, 0
+	s.BeginListing()
 	return true
 }
 
 // list reads a directory into the cache, with the attributes and caps of its entries.
 func (w *Walker) list(o *op.Op, dir *inode.Inode) {
-	defer func() { dir.Dir.Walk.Listing = false; dir.Changed.Wake() }()
+	defer func() {
+		dir.Dir.Walk.EndListing()
+		dir.Changed.Wake()
+	}()
 	var cursor dentry.Cursor
 	for after := uint64(0); w.calm(dir); {
 		cl := w.ask(o, dir, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows})
@@ -56,41 +60,42 @@ func (w *Walker) ask(o *op.Op, dir *inode.Inode, r *wire.Request) *request.Call 
 // runAhead goes on with the entries of dir in the background. lacksCaps: its files came without Fr.
 func (w *Walker) runAhead(dir *inode.Inode, lacksCaps bool) {
 	d, now := dir.Dir, w.inodes.Env.Now()
-	if d == nil || d.Walk.Running || !w.calm(dir) {
+	if d == nil || d.Walk.Running() || !w.calm(dir) {
 		return
 	}
 	s := &d.Walk
-	relist := lacksCaps && s.Relisted != d.Names.Gen() && dir.Attr.Size > 1 && w.reserveListing(dir)
+	relist := lacksCaps && s.MayRelist(d.Names.Gen()) && dir.Attr.Size > 1 && w.reserveListing(dir)
 	rows := follow(dir)
-	if !relist && (s.NextFile >= len(rows) || !w.opens.on(now)) && (s.NextDir >= len(rows) || !w.listings.on(now)) {
+	files := s.Files.Next() < len(rows) && w.opens.on(now)
+	dirs := s.Dirs.Next() < len(rows) && w.listings.on(now)
+	if !relist && !files && !dirs {
 		return
 	}
-	s.Running = true
+	s.BeginRun()
 	dir.Go("prefetch", func(o *op.Op) {
-		defer func() { s.Running = false }()
+		defer s.EndRun()
 		if relist {
-			s.Relisted = d.Names.Gen()
+			s.Relist(d.Names.Gen())
 			w.list(o, dir)
 			rows = follow(dir)
-			s.NextFile = 0
+			s.Files.Rewind()
 		}
-		advance(o, rows, &s.NextFile, syscall.S_IFREG, func(row *wire.DirEntry) bool { return w.fetchFile(o, row) })
-		advance(o, rows, &s.NextDir, syscall.S_IFDIR, func(row *wire.DirEntry) bool { return w.fetchDir(o, dir, row) })
+		advance(o, rows, &s.Files, syscall.S_IFREG, func(row *wire.DirEntry) bool { return w.fetchFile(o, row) })
+		advance(o, rows, &s.Dirs, syscall.S_IFDIR, func(row *wire.DirEntry) bool { return w.fetchDir(o, dir, row) })
 	})
 }
 
 // follow returns the cached listing of dir, and starts over if that is a new one.
 func follow(dir *inode.Inode) []wire.DirEntry {
-	if s := &dir.Dir.Walk; s.Age != dir.Age() {
-		s.Age, s.NextFile, s.NextDir = dir.Age(), 0, 0
-	}
+	dir.Dir.Walk.Follow(dir.Age())
 	return dir.Listing()
 }
 
-// advance calls fetch for the rows of one type from *next on, until that reports false.
-func advance(o *op.Op, rows []wire.DirEntry, next *int, typ uint32, fetch func(*wire.DirEntry) bool) {
-	for mark := o.Mark(); *next < len(rows); *next++ {
-		more := rows[*next].Mode&syscall.S_IFMT != typ || fetch(&rows[*next])
+// advance calls fetch for the rows of one type from a cursor on, until that reports false.
+func advance(o *op.Op, rows []wire.DirEntry, at *prefetchstate.Cursor, typ uint32, fetch func(*wire.DirEntry) bool) {
+	for mark := o.Mark(); at.Next() < len(rows); at.Advance() {
+		row := &rows[at.Next()]
+		more := row.Mode&syscall.S_IFMT != typ || fetch(row)
 		if o.Unlock(mark); !more {
 			return
 		}
@@ -103,7 +108,7 @@ func (w *Walker) fetchFile(o *op.Op, row *wire.DirEntry) bool {
 		return false
 	}
 	in := w.inodes.Lock(o, row.Ino)
-	if in == nil || !in.Prefetched() || in.Guess.Amount > 0 || in.Inline.Active() || !in.Knows(wire.MaskFile) ||
+	if in == nil || !in.Prefetched() || in.Guess.Amount() > 0 || in.Inline.Active() || !in.Knows(wire.MaskFile) ||
 		in.Attr.Size == 0 || in.Attr.Size > min(maxFile, uint64(w.bytes.most)) || in.Layout.ObjectSize == 0 {
 		return true
 	}
@@ -138,7 +143,7 @@ func (w *Walker) fetchDir(o *op.Op, parent *inode.Inode, row *wire.DirEntry) boo
 
 // startListing reports false if there is no room now. A large directory needs few requests for its size.
 func (w *Walker) startListing(dir *inode.Inode) bool {
-	if !w.calm(dir) || dir.Listing() != nil || dir.AsDir().Walk.Listing || dir.Attr.Size+dirCost > uint64(w.rows.least) {
+	if !w.calm(dir) || dir.Listing() != nil || dir.AsDir().Walk.Listing() || dir.Attr.Size+dirCost > uint64(w.rows.least) {
 		return true
 	}
 	if !w.reserveListing(dir) {

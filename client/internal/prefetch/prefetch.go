@@ -80,18 +80,14 @@ func (w *Walker) Missed(o *op.Op, dir *inode.Inode) bool {
 	if dir.Dir.AskReadAt != 0 { // its files may all have been open before
 		w.Dormant.Reading(dir)
 	}
-	if s.Listing {
+	if s.Listing() {
 		return w.AwaitListing(o, dir) == nil
 	}
-	if gen := dir.Dir.Names.Gen(); gen != s.MissGen { // where Fs comes and goes, no listing would last
-		s.MissGen, s.Misses = gen, 0
-	}
-	s.Misses++
-	if s.Misses < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) {
+	if s.Missed(dir.Dir.Names.Gen()) < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) {
 		return false
 	}
 	if w.calm(dir) && w.Dormant.TakesListing(dir) { // however large it is, no row is wasted
-		s.Listing, s.Misses = true, 0
+		s.BeginListing()
 	} else if w.inodes.Env.Now() < w.frugalUntil || !w.reserveListing(dir) {
 		return false
 	}
@@ -106,7 +102,7 @@ func (w *Walker) Recalled() { w.frugalUntil = w.inodes.Env.Now() + frugalFor }
 // AwaitListing waits for a prefetch of dir's listing that is under way. A revoke of Fs ends the wait,
 // since the prefetch may be queued behind it.
 func (w *Walker) AwaitListing(o *op.Op, dir *inode.Inode) (err error) {
-	for dir.AsDir().Walk.Listing && w.calm(dir) && err == nil {
+	for dir.AsDir().Walk.Listing() && w.calm(dir) && err == nil {
 		err = dir.Wait(o, op.ForLocal)
 	}
 	return err
@@ -117,7 +113,7 @@ func (w *Walker) Found(dir *inode.Inode) { w.used(dir, 1) }
 
 // Listed follows when a program has got the last rows of dir.
 func (w *Walker) Listed(o *op.Op, dir *inode.Inode) {
-	if w.used(dir, dir.Guess.Amount); w.listings.add(w.inodes.Env.Now()) {
+	if w.used(dir, dir.Guess.Amount()); w.listings.add(w.inodes.Env.Now()) {
 		w.runAhead(dir, false)
 		w.inodes.Visit(o, dir.Location().Parent, func(parent *inode.Inode) { w.runAhead(parent, false) })
 	}
@@ -125,7 +121,7 @@ func (w *Walker) Listed(o *op.Op, dir *inode.Inode) {
 
 // Opened follows the first open of a file, for reading. asked: that needed a request.
 func (w *Walker) Opened(o *op.Op, in *inode.Inode, asked bool) {
-	if w.used(in, in.Guess.Amount); w.opens.add(w.inodes.Env.Now()) {
+	if w.used(in, in.Guess.Amount()); w.opens.add(w.inodes.Env.Now()) {
 		w.inodes.Visit(o, in.Location().Parent, func(dir *inode.Inode) {
 			if !asked {
 				w.used(dir, 1)
@@ -154,27 +150,27 @@ func (w *Walker) guess(in *inode.Inode, amount int64) bool {
 	if !w.windowOf(in).take(amount) {
 		return false
 	}
-	in.Guess = inode.Guess{Amount: in.Guess.Amount + amount, At: w.inodes.Env.Now()}
+	in.Guess.Add(amount, w.inodes.Env.Now())
 	w.guessed.Add(in)
 	return true
 }
 
 func (w *Walker) used(in *inode.Inode, amount int64) {
 	g := &in.Guess
-	if amount = min(amount, g.Amount); amount == 0 {
+	if amount = min(amount, g.Amount()); amount == 0 {
 		return
 	}
 	w.windowOf(in).settle(amount, amount)
-	if g.Amount, g.At = g.Amount-amount, w.inodes.Env.Now(); g.Amount == 0 {
+	if g.Use(amount, w.inodes.Env.Now()) {
 		w.guessed.Remove(in)
 	}
 }
 
 // Drop gives up the guess about in, if there is one.
 func (w *Walker) Drop(in *inode.Inode) {
-	if n := in.Guess.Amount; n > 0 {
+	if n := in.Guess.Amount(); n > 0 {
 		w.windowOf(in).settle(n, -n)
-		in.Guess = inode.Guess{}
+		in.Guess.GiveUp()
 		w.guessed.Remove(in)
 	}
 	w.data.DropCached(in)
@@ -183,7 +179,7 @@ func (w *Walker) Drop(in *inode.Inode) {
 // Tick gives up the guesses that have stayed unused.
 func (w *Walker) Tick(o *op.Op, now int64) {
 	for in := range w.guessed.Each(o) {
-		if now-in.Guess.At >= patience {
+		if now-in.Guess.At() >= patience {
 			w.Drop(in)
 		}
 	}

@@ -80,7 +80,7 @@ func TestDataWindowWidensWithUseAndNarrowsWithWaste(t *testing.T) {
 		ct.Equal(w, "files used and wasted", []uint64{used / fileBytes, wasted / fileBytes}, []uint64{3, 5})
 		open(w, p, 21)
 		open(w, p, 22)
-		ct.Equal(w, "a guess after that", w.Inodes.Get(23).Guess.Amount, 0)
+		ct.Equal(w, "a guess after that", w.Inodes.Get(23).Guess.Amount(), 0)
 	})
 }
 

@@ -16,10 +16,9 @@ func (w *Walker) Creating(dir *inode.Inode, name string) {
 	if dir.Dir == nil || dir.HasFs() || w.inodes.Env.Wrong != 0 || w.inodes.Env.Leaving {
 		return
 	}
-	s := &dir.Dir.Walk
-	foreseen := name == s.NextName
-	if s.LastName, s.NextName = name, successor(s.LastName, name); foreseen && wire.ValidName(s.NextName) {
-		w.requests.Tell(&wire.Request{Op: wire.OpLookup, Flags: wire.ReqPrefetch, Ino: dir.Ino, Name: s.NextName}, dir)
+	next, foreseen := dir.Dir.Walk.Created(name, successor)
+	if foreseen && wire.ValidName(next) {
+		w.requests.Tell(&wire.Request{Op: wire.OpLookup, Flags: wire.ReqPrefetch, Ino: dir.Ino, Name: next}, dir)
 	}
 }
 

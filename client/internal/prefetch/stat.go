@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/prefetchstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,22 +21,21 @@ const (
 
 // Listing follows when a program begins to list dir.
 func (w *Walker) Listing(o *op.Op, dir *inode.Inode) {
-	s := &dir.Dir.Walk
-	s.Lister, s.NextStat, s.StatAt = o.PID, 0, w.inodes.Env.Now()
+	dir.Dir.Walk.ListedBy(o.PID, w.inodes.Env.Now())
 }
 
 // Stat fetches attributes for a stat, unless it has done so ahead and they still hold.
 func (w *Walker) Stat(o *op.Op, in *inode.Inode, mask wire.AttrMask) error {
-	if h := in.Hold; h != nil {
-		if !op.Fired(h.Call.Done) {
-			if err := o.Wait(h.Call.Reason(), h.Call.Done); err != nil {
+	if in.StatAhead != nil {
+		if cl := in.StatAhead.Call(); !op.Fired(cl.Done) {
+			if err := o.Wait(cl.Reason(), cl.Done); err != nil {
 				return err
 			}
 		}
 		if in.Knows(mask) || in.HeldStill() {
 			return nil
 		}
-		in.Hold = nil
+		in.StatAhead = nil
 	}
 	began, written := w.inodes.Env.Now(), isWritten(in)
 	err := w.requests.FetchFor(o, in, mask, true)
@@ -59,28 +59,28 @@ func (w *Walker) statAhead(o *op.Op, dir *inode.Inode, file wire.Ino, took time.
 		return
 	}
 	s := &dir.Dir.Walk
-	if s.Lister != o.PID || now-s.StatAt >= streakPause {
+	if !s.FollowsListing(o.PID, now, streakPause) {
 		return
 	}
-	rows = rows[min(s.NextStat, len(rows)):min(s.NextStat+statRows, len(rows))]
-	i, first := slices.IndexFunc(rows, func(row wire.DirEntry) bool { return row.Ino == file }), s.NextStat == 0
-	if s.NextStat += i + 1; i < 0 || first {
+	rows = rows[min(s.NextStat(), len(rows)):min(s.NextStat()+statRows, len(rows))]
+	i := slices.IndexFunc(rows, func(row wire.DirEntry) bool { return row.Ino == file })
+	if i < 0 || !s.Statted(i, now) {
 		return
 	}
-	s.StatAt, rows = now, rows[i+1:]
+	rows = rows[i+1:]
 	hold := min(3*took+time.Duration(min(len(rows), statBatch))*statCost, wire.MaxStatHold)
 	for asked := 0; len(rows) > 0 && asked < statBatch; rows = rows[1:] {
 		if rows[0].Mode&syscall.S_IFMT != syscall.S_IFREG {
 			continue
 		}
 		w.inodes.Visit(o, rows[0].Ino, func(in *inode.Inode) {
-			if !isWritten(in) || in.Hold != nil && now < in.Hold.Until+wire.StatHoldRest*int64(hold) {
+			if !isWritten(in) || in.StatAhead != nil && now < in.StatAhead.Until()+wire.StatHoldRest*int64(hold) {
 				return
 			}
 			cl := w.requests.For(o, &wire.Request{Op: wire.OpGetattr, Flags: wire.ReqPrefetch, Ino: in.Ino, Mask: wire.MaskAll,
 				StatOnly: true, HoldUs: uint32(hold.Microseconds())})
 			cl.Abandoned, cl.Progress = true, nil
-			in.Hold = &inode.Hold{Call: &cl.Call, At: in.At, Link: in.At.LinkGen, Until: now + int64(hold-hold/50)}
+			in.StatAhead = prefetchstate.NewStatAhead(&cl.Call, in.At, now+int64(hold-hold/50))
 			w.requests.Start(cl, in)
 			asked++
 		})
