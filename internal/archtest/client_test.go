@@ -6,7 +6,7 @@ import "strings"
 // earlier lines, and reaches the others through an interface or a callback that package client sets.
 var clientComponents = []string{
 	"lock extent timeouts heldlocks ticket pipe",
-	"capstate dirtystate inlinestate blockmap dentry pagebase readahead diskcache",
+	"capstate dirtystate inlinestate delegationstate blockmap dentry pagebase readahead diskcache",
 	"op",
 	"objio session pace kernelstate",
 	"buffer snapio changestate prefetchstate",
@@ -34,5 +34,6 @@ func init() {
 	allowed["client/internal/clienttest"] = below // only tests import it
 	allowed["client"] = append(below, "monc")     // it dials the monitors itself
 	cores = append(cores, "client/internal/capstate", "client/internal/extent", "client/internal/timeouts",
-		"client/internal/blockmap", "client/internal/dirtystate", "client/internal/inlinestate")
+		"client/internal/blockmap", "client/internal/dirtystate", "client/internal/inlinestate",
+		"client/internal/delegationstate")
 }

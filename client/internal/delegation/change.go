@@ -93,7 +93,7 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 		return nil, full
 	}
 	if r.Flags, r.Attr.Ctime, r.GivenIno = wire.ReqAsync, now, p.in.Ino; creates && CreatedType(r) == syscall.S_IFREG {
-		r.Layout = new(p.dir.Dir.Delegation.Layout)
+		r.Layout = new(p.dir.Dir.Delegation.Layout())
 	}
 	m.Requests.StartOn(cl, nil, s, r.Ino)
 	rank.mu.Unlock()
@@ -114,8 +114,8 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 		in.Ref()
 		in.Changes.BeginAsync()
 		if i < 2 {
-			in.Dir.Delegation.Ops++
-			if in.Dir.Delegation.UsedAt = m.Env.Now(); r.Op.ChangesEntries() {
+			in.Dir.Delegation.Use(m.Env.Now())
+			if r.Op.ChangesEntries() {
 				m.Requests.Outdate(in)
 			}
 		}

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/delegationstate"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -25,15 +25,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	idleAfter = int64(500 * time.Millisecond) // a delegation is returned after this long without a change
-	// A client asks for one after firstStreak synchronous changes in a row. The number doubles, up to
-	// maxBackoff times, when it is refused or lost before it has served worthwhileOps. While other
-	// delegations are in use it asks at the first change, which then costs the same round trip.
-	firstStreak   = 2
-	maxBackoff    = 9
-	worthwhileOps = 8
-)
+const idleAfter = delegationstate.IdleAfter
 
 // Kernel is the kernel's cache, as far as a change of entries concerns it.
 type Kernel interface {
@@ -112,34 +104,25 @@ func (m *Manager) Granted(s *session.Session, dir *inode.Inode, reply *wire.Repl
 		r.nextIno, r.end, r.tickets = d.FirstIno, d.FirstIno+wire.Ino(d.Inos), d.Tickets
 	}
 	if r.mu.Unlock(); dir.At == s {
-		m.hold(dir, d.Layout, reply.InlineMax)
+		m.take(dir, d.Layout, reply.InlineMax)
 	}
 }
 
-func (m *Manager) hold(dir *inode.Inode, layout wire.Layout, inlineMax uint32) {
-	d := &dir.AsDir().Delegation
-	if !dir.Delegated() {
-		d.Link, d.Ops = dir.At.LinkGen, 0
-	}
-	d.Layout, d.InlineMax, d.UsedAt = layout, inlineMax, m.Env.Now()
+func (m *Manager) take(dir *inode.Inode, layout wire.Layout, inlineMax uint32) {
+	dir.AsDir().Delegation.Grant(dir.At.LinkGen, layout, inlineMax, m.Env.Now())
 	m.Dirs.Add(dir)
 }
 
 // End stops using a delegation. The next update or release tells the rank.
 func (m *Manager) End(dir *inode.Inode) {
-	if dir.Dir != nil && dir.Dir.Delegation.Link != 0 {
-		dir.Dir.Delegation.Link, dir.Dir.Delegation.Ops = 0, 0
+	if dir.Dir != nil && dir.Dir.Delegation.End() {
 		m.Dirs.Remove(dir)
 	}
 }
 
 // lose is End while the directory is still in use.
 func (m *Manager) lose(dir *inode.Inode) {
-	if d := &dir.Dir.Delegation; d.Ops < worthwhileOps {
-		d.Backoff = min(d.Backoff+1, maxBackoff)
-	} else {
-		d.Backoff /= 2
-	}
+	dir.Dir.Delegation.Losing()
 	m.End(dir)
 }
 
@@ -154,7 +137,7 @@ func (m *Manager) giveBack(dir *inode.Inode) {
 // Tick returns idle delegations, so that a client that falls silent is not evicted for them.
 func (m *Manager) Tick(o *op.Op, now int64) {
 	for dir := range m.Dirs.Each(o) {
-		if held := dir.Delegated(); !held || now-dir.Dir.Delegation.UsedAt >= idleAfter {
+		if held := dir.Delegated(); !held || dir.Dir.Delegation.Idle(now) {
 			if m.End(dir); held {
 				m.Caps.Update(dir)
 			}
@@ -174,13 +157,9 @@ func (m *Manager) Filter(dir *inode.Inode, c *wire.Cap) (stale bool) {
 
 // wants counts a change of a directory that is not delegated.
 func (m *Manager) wants(dir *inode.Inode) bool {
-	d, now := &dir.Dir.Delegation, m.Env.Now()
-	if now-d.UsedAt >= idleAfter {
-		d.Ops, d.Backoff = 0, d.Backoff/2 // or short bursts would never ask again
-	}
-	last := m.usedAt.Load()
-	eager := d.Backoff == 0 && dir.HasFs() && last != 0 && now-last < idleAfter
-	if d.UsedAt, d.Ops = now, d.Ops+1; !eager && d.Ops <= firstStreak<<d.Backoff {
+	now, last := m.Env.Now(), m.usedAt.Load()
+	eager := dir.HasFs() && last != 0 && now-last < idleAfter
+	if !dir.Dir.Delegation.Wants(now, eager) {
 		return false
 	}
 	r := m.lockRank(dir.At)
@@ -223,7 +202,7 @@ func (m *Manager) ask(o *op.Op, dir *inode.Inode) error {
 	if dir.Delegated() {
 		m.giveBack(dir)
 	} else {
-		dir.Dir.Delegation.Ops = 0
+		dir.Dir.Delegation.Refused()
 		m.lose(dir)
 	}
 	return nil

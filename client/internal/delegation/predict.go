@@ -196,7 +196,7 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 	x, d := reply.Inodes{Named: p.dir, NewDir: to}, &p.dir.Dir.Delegation
 	if MakesInode(r.Op) {
 		if x.Target, cl.Reply.Target = in, newStat(r, p.dir, now); p.dir.Attr.Size < wire.MaxInlineEntries {
-			cl.Reply.InlineMax = d.InlineMax
+			cl.Reply.InlineMax = d.InlineMax()
 		}
 	} else if r.Op == wire.OpLink {
 		x.Target, cl.Reply.Target = in, &wire.InodeStat{Ino: in.Ino, Attr: wire.Attr{Ctime: now}}
@@ -217,7 +217,7 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 	default:
 		in.Quota.Inherit(&p.dir.Quota)
 		if p.dir.PredictEntries(in, +1, now); r.Op == wire.OpMkdir {
-			m.hold(in, d.Layout, d.InlineMax)
+			m.take(in, d.Layout(), d.InlineMax())
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/changestate"
+	"github.com/capstan-fs/capstan/client/internal/delegationstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/dirtystate"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
@@ -101,20 +102,10 @@ type Dir struct {
 	Shared     bool           // other clients have names of it, so the rank would grant no such lease
 	Moved      uint64         // replies to requests from before this change of ours are outdated
 	Regain     capstate.Regain
-	Delegation Delegation
+	Delegation delegationstate.Dir
 	UsedAt     int64 // when a program last looked a name up, listed or changed it
 	Walk       prefetchstate.Walk
 	AskReadAt  int64 // dormant: the read delegation is not asked for before then
-}
-
-// Delegation is Fx on a directory.
-type Delegation struct {
-	Link      uint64 // the session's LinkGen under which it was granted; 0: it is not held
-	Layout    wire.Layout
-	InlineMax uint32
-	UsedAt    int64
-	Ops       int // under the delegation, or else synchronous ones in a row
-	Backoff   int
 }
 
 // Location is the name by which an inode was last reached. It is a hint and needs no lock.
@@ -205,7 +196,7 @@ func (in *Inode) LeasesFrom(s *session.Session) bool {
 
 // Delegated reports whether in is a directory whose delegation is held. That ends with its link.
 func (in *Inode) Delegated() bool {
-	return in.Dir != nil && in.Dir.Delegation.Link != 0 && in.Dir.Delegation.Link == in.At.LinkGen
+	return in.Dir != nil && in.Dir.Delegation.Held(in.At.LinkGen)
 }
 
 // HasLateTime reports whether the time of a write-back waits for Fw.
