@@ -42,6 +42,9 @@ func (c *Client) SaveFile(f *File, handle uint64) {
 	defer c.on(nil, f).End()
 	if state := c.env.State; state != nil {
 		f.h.Save(state, handle, f.Direct)
+		if f.snap != nil {
+			f.h.SaveDirectory()
+		}
 	}
 }
 

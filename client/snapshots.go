@@ -149,7 +149,7 @@ func restoreSnapshots(c *Client, state *mountstate.State, files map[uint64]*File
 		if InSnapshot(saved.Ino) {
 			c.snaps.Restore(saved.Ino, wire.Ino(saved.ErrorsSeen), saved.Name.String(), 1)
 			h := c.snaps.NewHandle(saved.Ino)
-			h.Restore(saved)
+			h.RestoreInSnapshot(saved)
 			files[saved.Handle] = snapshotFile(h)
 		}
 	}

@@ -190,7 +190,7 @@ func (d *dispatcher) revokeLease(o *op.Op, s *session.Session, m *wire.LeaseRevo
 		ack()
 		return
 	}
-	dir.Dir.Timeouts.Revoked, dir.Dir.Timeouts.Unleased = d.Env.Now(), d.Env.Now()
+	dir.Dir.Timeouts.LeaseRevoked(d.Env.Now())
 	dir.Dir.Names.Unlease(m.Name)
 	d.c.kernel.GiveUpLease(dir, m.Name, ack)
 }

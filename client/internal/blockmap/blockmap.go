@@ -118,26 +118,60 @@ func (m *Map) Resolve(index uint64, stored []wire.Extent, size uint64) {
 
 // Cache is what is known of a file's allocation, guarded by the inode's lock.
 type Cache struct {
-	Version uint64       // rises with every change of the file's data
-	Detail  *Map         // only while the file is open for writing
-	Reads   int          // revalidations without a count
-	Hole    extent.Range // the last one that was found
+	version uint64
+	detail  *Map         // only while the file is open for writing
+	reads   int          // revalidations without a count
+	hole    extent.Range // the last one that was found
 	known   bool
 	bytes   uint64
 }
 
+// Version rises with every change of the file's data.
+func (c *Cache) Version() uint64 { return c.version }
+
+// Detail returns the map of the last count, or nil.
+func (c *Cache) Detail() *Map { return c.detail }
+
+// Counted keeps a count that began at a version, unless the data has changed since. Only a file that
+// is open for writing keeps the detail.
+func (c *Cache) Counted(m *Map, version uint64, writing bool) {
+	if c.version != version {
+		return
+	}
+	c.detail = m
+	if !writing {
+		c.KeepTotalOnly()
+	}
+}
+
+// Revalidated counts a revalidation without a count, and returns how many this version has had.
+func (c *Cache) Revalidated() int {
+	c.reads++
+	return c.reads
+}
+
+// Hole is the last one that was found in this version.
+func (c *Cache) Hole() extent.Range { return c.hole }
+
+// FoundHole keeps the result of a search that began at a version, unless the data has changed since.
+func (c *Cache) FoundHole(r extent.Range, version uint64) {
+	if c.version == version {
+		c.hole = r
+	}
+}
+
 // Forget follows a change of the data that the count does not follow.
-func (c *Cache) Forget() { *c = Cache{Version: c.Version + 1} }
+func (c *Cache) Forget() { *c = Cache{version: c.version + 1} }
 
 // KeepTotalOnly drops what only a writer needs.
 func (c *Cache) KeepTotalOnly() {
 	c.bytes, c.known = c.Bytes()
-	c.Detail = nil
+	c.detail = nil
 }
 
 // Bytes returns the allocated bytes if they are known exactly.
 func (c *Cache) Bytes() (n uint64, exact bool) {
-	if m := c.Detail; m != nil {
+	if m := c.detail; m != nil {
 		return m.Bytes, len(m.Unsure) == 0
 	}
 	return c.bytes, c.known
@@ -145,11 +179,11 @@ func (c *Cache) Bytes() (n uint64, exact bool) {
 
 // next begins a version, and returns the detail if that can be kept.
 func (c *Cache) next() *Map {
-	m := c.Detail
+	m := c.detail
 	if c.Forget(); m != nil && len(m.listed) < maxListed && len(m.written) < maxWritten {
-		c.Detail = m
+		c.detail = m
 	}
-	return c.Detail
+	return c.detail
 }
 
 // Wrote adds a write of this client.

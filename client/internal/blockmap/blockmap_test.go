@@ -13,7 +13,7 @@ const block, objectSize = extent.BlockBytes, 16 * extent.BlockBytes
 func listed() *Cache {
 	m := New(wire.PlainLayout(0, objectSize))
 	m.AddListed(wire.ListedObject{Index: 0, Size: 2 * block, Allocated: 2 * block}, 2*objectSize)
-	return &Cache{Detail: m}
+	return &Cache{detail: m}
 }
 
 func wantBlocks(t *testing.T, c *Cache, blocks uint64, exact bool) {
@@ -43,7 +43,7 @@ func TestWritesAreAddedToTheCount(t *testing.T) {
 				cache.Wrote(r)
 			}
 			if wantBlocks(t, cache, c.atMost, !c.unsure); c.unsure {
-				cache.Detail.Resolve(0, []wire.Extent{{Len: 2 * block}}, 2*objectSize)
+				cache.detail.Resolve(0, []wire.Extent{{Len: 2 * block}}, 2*objectSize)
 			}
 			wantBlocks(t, cache, c.resolved, true)
 		})
@@ -55,16 +55,16 @@ func TestPunchedObjectIsCountedAgain(t *testing.T) {
 	c.Wrote(extent.At(objectSize, 3*block))
 	c.Punched(1, 2)
 	wantBlocks(t, c, 5, false)
-	c.Detail.Resolve(1, []wire.Extent{{Off: 2 * block, Len: block}}, 2*objectSize)
+	c.detail.Resolve(1, []wire.Extent{{Off: 2 * block, Len: block}}, 2*objectSize)
 	wantBlocks(t, c, 3, true)
 }
 
 // A truncation may still be cutting such an object.
 func TestBlocksBeyondTheSizeDoNotCount(t *testing.T) {
-	c := &Cache{Detail: New(wire.PlainLayout(0, objectSize))}
-	c.Detail.AddListed(wire.ListedObject{Size: 4 * block, Allocated: 4 * block}, block)
+	c := &Cache{detail: New(wire.PlainLayout(0, objectSize))}
+	c.detail.AddListed(wire.ListedObject{Size: 4 * block, Allocated: 4 * block}, block)
 	wantBlocks(t, c, 4, false)
-	c.Detail.Resolve(0, []wire.Extent{{Len: 4 * block}}, block)
+	c.detail.Resolve(0, []wire.Extent{{Len: 4 * block}}, block)
 	wantBlocks(t, c, 1, true)
 }
 
@@ -73,8 +73,8 @@ func TestTotalLastsUntilTheNextChange(t *testing.T) {
 	c.KeepTotalOnly()
 	wantBlocks(t, c, 2, true)
 	c.Wrote(extent.At(0, 1))
-	if wantBlocks(t, c, 0, false); c.Version != 1 {
-		t.Errorf("version %d after one write", c.Version)
+	if wantBlocks(t, c, 0, false); c.version != 1 {
+		t.Errorf("version %d after one write", c.version)
 	}
 }
 

@@ -24,11 +24,12 @@ const (
 // Buffer is the unwritten data of one file, guarded by the inode's lock. Nobody else may read or
 // write those bytes meanwhile (C1). The methods that only look at it accept nil.
 type Buffer struct {
-	Since   int64  // time of the oldest write for which no flush was begun; 0: none
-	Goal    uint64 // writes up to this number are to leave without a further flush
-	Stored  uint64 // a size at which the OSDs had all of the file
-	Insist  bool   // the next cap update flushes size and times, although newer data is buffered
 	Objects []*Object
+
+	since  int64
+	goal   uint64
+	stored uint64 // a size at which the OSDs had all of the file
+	insist bool
 
 	budget *Budget
 	store  objio.Granter // of the instance that accepted the writes
@@ -40,8 +41,7 @@ type Buffer struct {
 // Object is the buffered part of one object. It has one flight at most, so that two writes of a
 // byte cannot overtake each other.
 type Object struct {
-	HeldBack bool // its flight waits for the file's creation to be durable
-
+	heldBack      bool
 	index         uint64
 	id            wire.ObjectID
 	dirty, flying extent.List
@@ -63,6 +63,54 @@ type Flight struct {
 // New returns an empty buffer.
 func New(budget *Budget, store objio.Granter, ino wire.Ino, layout wire.Layout) *Buffer {
 	return &Buffer{budget: budget, store: store, ino: ino, layout: layout}
+}
+
+// Since is the time of the oldest write for which no flush was begun, or 0.
+func (b *Buffer) Since() int64 { return b.since }
+
+// Age follows Put. It starts the time until the next flush, unless that is running or nothing is unsent.
+func (b *Buffer) Age(now func() int64) {
+	if b.since == 0 && b.Unsent() {
+		b.since = now()
+	}
+}
+
+// Replaces gives a buffer that was refilled from an older one the age of that.
+func (b *Buffer) Replaces(since int64) { b.since = since }
+
+// Goal is the number of the last write that is to leave without a further flush.
+func (b *Buffer) Goal() uint64 { return b.goal }
+
+// BeginFlush extends that to all writes so far.
+func (b *Buffer) BeginFlush() {
+	b.goal = b.budget.Seq()
+	b.since = 0
+}
+
+// Settled records that the OSDs have all data that was written while the file had this size. The next
+// cap update then flushes size and times, although newer data is buffered.
+func (b *Buffer) Settled(size uint64) {
+	b.stored = max(b.stored, size)
+	b.insist = true
+}
+
+// Insists reports whether that update is still to come.
+func (b *Buffer) Insists() bool { return b.insist }
+
+// TakeStoredSize returns a size that is not ahead of the stored data, for an update.
+func (b *Buffer) TakeStoredSize() uint64 {
+	b.insist = false
+	return max(b.Lowest(), b.stored)
+}
+
+// HoldBack records that the object's flight waits for the file's creation to be durable.
+func (ob *Object) HoldBack() { ob.heldBack = true }
+
+// LetGo ends that, and reports whether a flight was waiting.
+func (ob *Object) LetGo() bool {
+	held := ob.heldBack
+	ob.heldBack = false
+	return held
 }
 
 func (b *Buffer) search(index uint64) (int, bool) {
@@ -129,7 +177,7 @@ func (b *Buffer) Launch(ob *Object) *Flight {
 	n := ob.flying.Bytes()
 	ob.flyingMemory, ob.bytes, ob.next = int64(memory-ob.dirty.Memory()), ob.bytes-n, ob.flying[len(ob.flying)-1].End()
 	if b.unsent -= n; b.unsent == 0 { // so that expiry does not cut the next object of a stream in two
-		b.Since = 0
+		b.since = 0
 	}
 	b.budget.Add(Usage{Flying: int64(n), Sending: ob.flyingMemory})
 	f := &Flight{Request: objio.Request{Object: ob.id, Ops: make([]wire.ObjOp, len(ob.flying))}, Store: b.store, Bytes: n, object: ob}
@@ -155,7 +203,7 @@ func (b *Buffer) Land(f *Flight) (n int64, again *Object) {
 	if ob.flying, ob.flyingMemory = nil, 0; len(ob.dirty) == 0 {
 		i, _ := b.search(ob.index)
 		b.Objects, freed.Memory = slices.Delete(b.Objects, i, i+1), freed.Memory-ObjectOverhead
-	} else if ob.dirty.Oldest() <= b.Goal {
+	} else if ob.dirty.Oldest() <= b.goal {
 		again = ob
 	}
 	b.budget.Add(freed)

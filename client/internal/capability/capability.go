@@ -261,7 +261,7 @@ func (m *Manager) Distrust(in *inode.Inode, bits caps.Bits) {
 	in.MarkStale(capstate.Guarded(bits))
 	if d, now := in.Dir, m.Env.Now(); bits.Has(caps.FileShared) && d != nil {
 		d.Names.LoseFs()
-		d.Timeouts.Revoked = now
+		d.Timeouts.FsRevoked(now)
 		d.Regain.Lost(now)
 	}
 	if bits.Has(caps.FileCache) {

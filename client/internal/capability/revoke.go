@@ -103,7 +103,7 @@ func (m *Manager) taper(o *op.Op, in *inode.Inode) (alive bool) {
 		if m.Data.Flush(in); in.Buffer == nil {
 			break
 		}
-		for upTo := in.Buffer.Goal; applies() && in.Buffer.HoldsUpTo(upTo); {
+		for upTo := in.Buffer.Goal(); applies() && in.Buffer.HoldsUpTo(upTo); {
 			c.BeginTaper()
 			if !o.Await(in.Changed.Next()) {
 				return false
@@ -157,7 +157,7 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 	switch gotCaps(in); {
 	case !linksChange:
 	case in.Referenced() || in.IsRoot():
-		in.MaybeUnlinked = true
+		in.DoubtLinks()
 	case in.Kernel.Lookups() == 0 && !in.Dirty.Unsent() && in.Buffer == nil && in.Dirty.Flushes() == 0:
 		m.Cache.Drop(in) // its space must not wait for this client; the release is the answer
 		in.At.SendReleases()

@@ -23,9 +23,8 @@ func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 	case !in.Dirty.Flushable():
 	case b == nil || in.Cap.Implemented()&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
 		return in.Attr.Size, true
-	case b.Insist || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since() >= m.DirtyExpire:
-		b.Insist = false
-		return min(in.Attr.Size, max(b.Lowest(), b.Stored)), true
+	case b.Insists() || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since() >= m.DirtyExpire:
+		return min(in.Attr.Size, b.TakeStoredSize()), true
 	}
 	return 0, false
 }
@@ -63,7 +62,7 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 		m.hideGrowth(u)
 	}
 	if in.Dir != nil && !c.Implemented().Has(caps.FileShared) {
-		u.Names, in.Dir.Keep = in.Dir.Keep, nil
+		u.Names = in.Dir.TakeLeaseRequests()
 	}
 	return u
 }

@@ -68,7 +68,7 @@ func (m *Manager) predict(o *op.Op, r *wire.Request) (p prediction, ok bool) {
 	case wire.OpUnlink:
 		return p, !p.in.IsDir() && p.in.Changes.Attrs() == 0 && p.expected(r)
 	case wire.OpRmdir:
-		empty := p.in.IsDir() && p.in.Attr.Size == 0 && p.in.AsDir().Timeouts.Changing == 0
+		empty := p.in.IsDir() && p.in.Attr.Size == 0 && !p.in.AsDir().Timeouts.Changing()
 		return p, empty && certainDir(p.in) && p.expected(r)
 	case wire.OpRename:
 		return m.predictRename(o, r, p)
@@ -164,7 +164,7 @@ func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool
 // certainTimes reports whether everything that changes the times of in has been sent.
 func certainTimes(in *inode.Inode) bool {
 	return in.Knows(wire.MaskFile) && !in.Unflushed() && in.Use.Writes()+in.Use.ParkedWrites() == 0 && !in.Mapping.MayBeDirty() &&
-		(in.Dir == nil || in.Dir.Timeouts.Changing == 0 && !in.HasParts())
+		(in.Dir == nil || !in.Dir.Timeouts.Changing() && !in.HasParts())
 }
 
 // certainShrink reports whether r removes stored data from a file that no I/O is using.

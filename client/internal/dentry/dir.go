@@ -119,8 +119,8 @@ func (d *Dir) GainFs() { d.gen++ }
 // LoseFs ends one.
 func (d *Dir) LoseFs() { d.gen, d.listing, d.complete = d.gen+1, nil, false }
 
-// Keep turns the cover of Fs for a name into a lease. It reports false if there is no such cover.
-func (d *Dir) Keep(name string, until int64) bool {
+// LeaseFromFs turns the cover of Fs for a name into a lease. It reports false if there is no such cover.
+func (d *Dir) LeaseFromFs(name string, until int64) bool {
 	if !d.UnderFs(name) {
 		return false
 	}

@@ -101,13 +101,13 @@ func (f *Files) nextHole(o *op.Op, in *inode.Inode, at, size uint64) (uint64, er
 // because a copy crosses a long one in many calls.
 func (f *Files) nextData(o *op.Op, in *inode.Inode, off, size uint64) (uint64, error) {
 	b := &in.Blocks
-	version, cacheable := b.Version, in.Buffer == nil && in.Knows(wire.MaskFile) && size == in.Attr.Size
-	if cacheable && b.Hole.Overlaps(extent.At(off, 1)) {
-		return b.Hole.End, nil
+	version, cacheable := b.Version(), in.Buffer == nil && in.Knows(wire.MaskFile) && size == in.Attr.Size
+	if cacheable && b.Hole().Overlaps(extent.At(off, 1)) {
+		return b.Hole().End, nil
 	}
 	at, err := f.findData(o, in, off, size)
-	if err == nil && cacheable && b.Version == version {
-		b.Hole = extent.Between(off, at)
+	if err == nil && cacheable {
+		b.FoundHole(extent.Between(off, at), version)
 	}
 	return at, err
 }

@@ -118,14 +118,14 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 		return BlockCount{n, size, true}, nil
 	}
 	if !forStat {
-		if b.Reads++; b.Reads < readsPerCount || !in.Knows(wire.MaskFile) || in.MayHaveDirtyHoles() {
+		if b.Revalidated() < readsPerCount || !in.Knows(wire.MaskFile) || in.MayHaveDirtyHoles() {
 			return none, nil
 		}
 	}
 	if err := f.collectWrites(o, in); err != nil {
 		return none, err
 	}
-	m, version, cacheable := b.Detail, b.Version, in.Knows(wire.MaskFile)
+	m, version, cacheable := b.Detail(), b.Version(), in.Knows(wire.MaskFile)
 	if cacheable {
 		size = in.Attr.Size
 	}
@@ -136,10 +136,8 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 	if err == nil {
 		err = f.resolveBlocks(o, in, m, size)
 	}
-	if err == nil && cacheable && b.Version == version {
-		if b.Detail = m; in.Use.Opens().Write == 0 {
-			b.KeepTotalOnly()
-		}
+	if err == nil && cacheable {
+		b.Counted(m, version, in.Use.Opens().Write > 0)
 	}
 	return BlockCount{m.Bytes / 512, size, true}, err
 }

@@ -164,7 +164,7 @@ func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool)
 }
 
 func (f *Files) describe(in *inode.Inode, r extent.Range, page bool) *readahead.Read {
-	return &readahead.Read{Range: r, Layout: in.Layout, Size: in.Attr.Size, Version: in.Blocks.Version, Page: page,
+	return &readahead.Read{Range: r, Layout: in.Layout, Size: in.Attr.Size, Version: in.Blocks.Version(), Page: page,
 		Buffered: in.Buffer.Holds, Limit: f.CacheLimit(), Now: f.Env.Now()}
 }
 

@@ -197,13 +197,13 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 	defer in.EndWrite()
 	in.Use.NoteWrite(f.Env.Now())
 	var hole extent.Range
-	version := in.Blocks.Version
+	version := in.Blocks.Version()
 	if end := min(r.End, max(size, in.Attr.Size)); zeroes && r.Off < end {
 		hole = extent.Between(r.Off, end)
 		err = f.punch(o, in, hole)
 	}
 	// The blocks of a concurrent write may not be at the OSDs yet.
-	undisturbed := err == nil && in.Blocks.Version == version && in.Buffer == nil && in.Use.Writes() == 1
+	undisturbed := err == nil && in.Blocks.Version() == version && in.Buffer == nil && in.Use.Writes() == 1
 	if from, to := in.Layout.Objects(hole.Off, hole.End); undisturbed && to-from <= shortRange {
 		in.Blocks.Punched(from, to)
 	} else {

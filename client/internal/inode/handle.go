@@ -92,22 +92,23 @@ func (h *Handle) TakeError() error {
 
 // Save mirrors the handle for a successor process under the kernel's number, until Close.
 func (h *Handle) Save(state *mountstate.State, number uint64, direct bool) {
-	at := h.Inode.Location()
 	h.saved = state.Files.Add(mountstate.File{Handle: number, Ino: h.Inode.Ino, Life: h.Life, ErrorsSeen: h.errorsSeen,
 		Read: h.Read, Write: h.Write, Append: h.Append, Direct: direct})
-	h.saved.Name.Set(at.Name)
-	if h.Inode.InSnapshot() { // it can lose nothing, and the successor needs its directory
-		h.saved.ErrorsSeen = uint64(at.Parent)
-	}
+	h.saved.Name.Set(h.Inode.Location().Name)
 }
+
+// SaveDirectory follows Save for a file in a snapshot. Such a file can lose nothing, so the field for
+// errors holds its directory, which the successor needs.
+func (h *Handle) SaveDirectory() { h.saved.ErrorsSeen = uint64(h.Inode.Location().Parent) }
 
 // Restore makes a new handle continue one that the mount's previous process has saved.
 func (h *Handle) Restore(saved *mountstate.File) {
 	h.saved = saved
-	if !h.Inode.InSnapshot() {
-		h.Life, h.errorsSeen, h.Direct = saved.Life, saved.ErrorsSeen, saved.Direct
-	}
+	h.Life, h.errorsSeen, h.Direct = saved.Life, saved.ErrorsSeen, saved.Direct
 }
+
+// RestoreInSnapshot is Restore for a file in a snapshot, whose handles are all alike.
+func (h *Handle) RestoreInSnapshot(saved *mountstate.File) { h.saved = saved }
 
 // Close ends the mirror. The caller has removed the handle from the inode's counts.
 func (h *Handle) Close() {

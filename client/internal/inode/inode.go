@@ -72,13 +72,14 @@ type Inode struct {
 	Errors    Errors                   // loss
 	Dir       *Dir                     // nil until something is known of its entries
 
-	Stranded      bool // recovery: an eviction has taken its buffer, flushes or locks
-	MaybeUnlinked bool // trim: another host has changed its links while it was in use
-	Unwanted      bool // trim: its cap goes back as soon as the kernel forgets it
+	Stranded bool // recovery: an eviction has taken its buffer, flushes or locks
+	Unwanted bool // trim: its cap goes back as soon as the kernel forgets it
 
 	fresh    wire.AttrMask // groups that are current while their cap is issued
 	Saved    *mountstate.Inode
 	attrsSet bool // times or size were changed under Fx, which no size recovery would find
+
+	linksInDoubt bool
 
 	table    *Table
 	lock     lock.Inode
@@ -95,17 +96,38 @@ type Inode struct {
 
 // Dir is the part of a directory.
 type Dir struct {
-	Names      dentry.Dir
-	Parts      dentry.Parts   // request
-	Timeouts   timeouts.Names // kernelcache
-	Keep       []string       // kernelcache: names that become leases when Fs is given up
-	Shared     bool           // other clients have names of it, so the rank would grant no such lease
-	Moved      uint64         // replies to requests from before this change of ours are outdated
+	Names    dentry.Dir
+	Parts    dentry.Parts   // request
+	Timeouts timeouts.Names // kernelcache
+
+	Shared     bool   // other clients have names of it, so the rank would grant no such lease
+	Moved      uint64 // replies to requests from before this change of ours are outdated
 	Regain     capstate.Regain
 	Delegation delegationstate.Dir
 	UsedAt     int64 // when a program last looked a name up, listed or changed it
 	Walk       prefetchstate.Walk
 	AskReadAt  int64 // dormant: the read delegation is not asked for before then
+
+	leaseRequests []string
+}
+
+// RequestLease makes a name that Fs covers stay under a lease, which the update that gives up Fs asks
+// for. It reports false if that update has no room for more names.
+func (d *Dir) RequestLease(name string, until int64) bool {
+	if len(d.leaseRequests) == wire.MaxKept {
+		return false
+	}
+	if d.Names.LeaseFromFs(name, until) {
+		d.leaseRequests = append(d.leaseRequests, name)
+	}
+	return true
+}
+
+// TakeLeaseRequests returns the names for that update.
+func (d *Dir) TakeLeaseRequests() []string {
+	names := d.leaseRequests
+	d.leaseRequests = nil
+	return names
 }
 
 // Location is the name by which an inode was last reached. It is a hint and needs no lock.
@@ -199,6 +221,16 @@ func (in *Inode) Delegated() bool {
 	return in.Dir != nil && in.Dir.Delegation.Held(in.At.LinkGen)
 }
 
+// DoubtLinks records that another host has changed the inode's links while it was in use.
+func (in *Inode) DoubtLinks() { in.linksInDoubt = true }
+
+// TakeLinkDoubt reports that once, when the use has ended.
+func (in *Inode) TakeLinkDoubt() bool {
+	doubt := in.linksInDoubt
+	in.linksInDoubt = false
+	return doubt
+}
+
 // HasLateTime reports whether the time of a write-back waits for Fw.
 func (in *Inode) HasLateTime() bool { return in.Dirty.HasLate() }
 
@@ -218,7 +250,7 @@ func (in *Inode) Prefetched() bool {
 // OnlyBuffered reports whether all data of a new file is in its buffer. No flush of it has begun, and
 // the rank knows of no size but 0.
 func (in *Inode) OnlyBuffered() bool {
-	return in.Buffer != nil && in.Buffer.Goal == 0 && in.Inline.Limit() > 0 && !in.Attr.Sparse
+	return in.Buffer != nil && in.Buffer.Goal() == 0 && in.Inline.Limit() > 0 && !in.Attr.Sparse
 }
 
 // Unflushed reports whether the OSDs or the rank have yet to be sent something.

@@ -176,7 +176,7 @@ func (c *Cache) Revoking(in *inode.Inode, leaving caps.Bits, mapped bool) bool {
 		return false
 	}
 	if leaving.Has(caps.FileShared) {
-		c.keepNames(in)
+		c.leaseNames(in)
 	}
 	dir := in.Parent()
 	return in.KernelTrustsAttrs() || losesOwner(in, leaving) && dir != nil && c.inodes.Timed.Has(dir) ||

@@ -44,7 +44,7 @@ func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, n
 		return 0
 	}
 	t, ttl := &dir.Dir.Timeouts, min(timeoutOf(c.namer), dir.At.KernelTimeout(now))
-	if t.Expiring > 0 || t.Changing > 0 || ttl <= 0 || !t.HasRoom(name, o.PID) ||
+	if !t.Steady() || ttl <= 0 || !t.HasRoom(name, o.PID) ||
 		!c.namer.Always() && !t.Calm(now, in != nil && in.IsDir()) {
 		return 0
 	}
@@ -64,7 +64,7 @@ func (c *Cache) answer(o *op.Op, dir *inode.Inode, name string, now int64) {
 		}
 	}
 	dir.Dir.Timeouts.Answer(o.PID, name, c.replies.Add(1), now+timeoutOf(c.namer))
-	dir.Dir.Timeouts.Writing++
+	dir.Dir.Timeouts.BeginWrite()
 	c.inodes.Timed.Add(dir)
 	dir.Ref()
 }
@@ -100,8 +100,7 @@ func (c *Cache) TrustRow(o *op.Op, dir *inode.Inode, name string, in *inode.Inod
 
 // Written ends a reply with timeouts. If it was written late, its names are expired (B6).
 func (c *Cache) Written(dir *inode.Inode, late bool, names ...string) {
-	t := &dir.Dir.Timeouts
-	if t.Writing--; t.Writing == 0 && t.Expiring > 0 {
+	if dir.Dir.Timeouts.EndWrite() {
 		dir.Changed.Wake()
 	}
 	if n := c.namer; late && n != nil {
@@ -137,18 +136,16 @@ func (c *Cache) hasUnleasedNames(dir *inode.Inode) bool {
 	return dir.Dir.Timeouts.Leaving(unleased)
 }
 
-// keepNames makes it rare that a revoke of Fs has to wait for the kernel. The names that it trusts are
+// leaseNames makes it rare that a revoke of Fs has to wait for the kernel. The names that it trusts are
 // kept under leases, which the update asks for. From then on only a change of these very names has to ask.
-func (c *Cache) keepNames(dir *inode.Inode) {
+func (c *Cache) leaseNames(dir *inode.Inode) {
 	if !c.trustsNames(dir) || dir.Cap.Pending() == 0 || !dir.At.IsOpen() || !dir.Usable() || dir.Dir.Shared {
 		return
 	}
 	d := dir.Dir
 	for name := range d.Timeouts.Trusted(c.env.Now()) {
-		if len(d.Keep) == wire.MaxKept {
+		if !d.RequestLease(name, dir.At.Valid) {
 			return
-		} else if d.Names.Keep(name, dir.At.Valid) {
-			d.Keep = append(d.Keep, name)
 		}
 	}
 }
@@ -157,10 +154,11 @@ func (c *Cache) keepNames(dir *inode.Inode) {
 // in hand that passes. dir gives no timeout meanwhile. pass may be nil.
 func (c *Cache) withoutNewTimeouts(o *op.Op, dir *inode.Inode, pass func(string) bool, f func(*timeouts.Names)) {
 	t := &dir.AsDir().Timeouts
-	t.Expiring++
+	t.Suspend()
 	dir.Ref()
-	defer func() { t.Expiring--; dir.Unref() }()
-	for t.Writing > 0 || pass != nil && t.Leaving(pass) {
+	defer dir.Unref()
+	defer t.Resume()
+	for t.Writing() || pass != nil && t.Leaving(pass) {
 		if !o.Await(dir.Changed.Next()) {
 			return
 		}
@@ -261,7 +259,7 @@ func (c *Cache) Renaming(o *op.Op, cl *request.Call, from, to *inode.Inode) {
 	mv := &timeouts.Rename{Answered: func() bool { return op.Fired(cl.Done) }, Request: o.Request, Thread: o.PID,
 		Dirs: [2]wire.Ino{from.Ino, to.Ino}, Names: [2]string{cl.Req.Name, cl.Req.NewName}}
 	for _, dir := range [...]*inode.Inode{from, to} {
-		dir.AsDir().Timeouts.Rename = mv
+		dir.AsDir().Timeouts.Renaming(mv)
 		c.inodes.Timed.Add(dir) // whose sweep forgets it
 	}
 }
@@ -271,7 +269,7 @@ func (c *Cache) Renaming(o *op.Op, cl *request.Call, from, to *inode.Inode) {
 // both its names, and one that is answered is applied by the kernel first.
 func (c *Cache) revalidate(n Namer, r Revalidator, dir *inode.Inode, names []string, stop <-chan struct{}) error {
 	lastRename := func() (mv *timeouts.Rename) {
-		dir.Run("", func(*op.Op) { mv = dir.Dir.Timeouts.Rename })
+		dir.Run("", func(*op.Op) { mv = dir.Dir.Timeouts.LastRename() })
 		return mv
 	}
 	for {
@@ -355,7 +353,7 @@ func (c *Cache) Tick(o *op.Op) {
 	}
 	var threads []uint32
 	for dir := range c.inodes.Timed.Each(o) {
-		if t := &dir.Dir.Timeouts; t.Writing == 0 { // otherwise a thread may sleep because it waits for the reply
+		if t := &dir.Dir.Timeouts; !t.Writing() { // otherwise a thread may sleep because it waits for the reply
 			pending[dir] = maps.Collect(t.Pending())
 			threads = slices.AppendSeq(threads, maps.Keys(pending[dir]))
 		}

@@ -24,8 +24,8 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 	if err := n.Quotas.Name(o, &charge, dir, r); err != nil {
 		return err
 	}
-	dir.AsDir().Timeouts.Changing++
-	newDir.AsDir().Timeouts.Changing++
+	dir.AsDir().Timeouts.BeginChange()
+	newDir.AsDir().Timeouts.BeginChange()
 	if r.Op == wire.OpRename {
 		n.prepareRename(o, dir, newDir, r)
 	}
@@ -52,9 +52,8 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 }
 
 func (n *Namespace) changed(dir *inode.Inode) {
-	dir.Dir.Timeouts.Changing--
 	dir.Dir.UsedAt = n.Env.Now()
-	dir.Dir.Timeouts.Changed = dir.Dir.UsedAt
+	dir.Dir.Timeouts.EndChange(dir.Dir.UsedAt)
 }
 
 // prepareRename ends the timeout of a name that is about to move to another rank. The kernel would carry

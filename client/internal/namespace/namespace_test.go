@@ -103,9 +103,9 @@ func TestKilledChangeExpiresItsNameAndCountsUntilTheReply(t *testing.T) {
 			return n.Remove(o, w.Root, w.Root, wire.Request{Op: wire.OpUnlink, Ino: 1, Name: "a"})
 		}).Kill().Ends(op.ErrInterrupted)
 		w.Noted("expire a: true, b: false", "expire a: true, b: false") // as source and as destination
-		ct.Equal(w, "changing", w.Root.Dir.Timeouts.Changing > 0, true)
+		ct.Equal(w, "changing", w.Root.Dir.Timeouts.Changing(), true)
 		w.Reply(w.Asked(wire.OpUnlink), wire.Reply{})
-		ct.Equal(w, "changing after the reply", w.Root.Dir.Timeouts.Changing, 0)
+		ct.Equal(w, "changing after the reply", w.Root.Dir.Timeouts.Changing(), false)
 	})
 }
 

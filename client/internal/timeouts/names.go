@@ -31,13 +31,13 @@ const (
 
 // Names is the state of one directory, guarded by the inode's lock.
 type Names struct {
-	Writing  int     // replies with a timeout that the kernel has not got yet
-	Expiring int     // expiries in progress
-	Changing int     // changes of this client in progress
-	Rename   *Rename // the latest one of this client into or out of the directory
+	writing  int     // replies with a timeout that the kernel has not got yet
+	expiring int     // expiries in progress
+	changing int     // changes of this client in progress
+	rename   *Rename // the latest one of this client into or out of the directory
 
 	// When a cap or lease was last revoked, a lease was, and a change of this client ended.
-	Revoked, Unleased, Changed int64
+	revoked, unleased, changed int64
 
 	until   map[string]int64 // the end of each name's timeout
 	last    int64            // the latest of them
@@ -64,19 +64,65 @@ type Rename struct {
 	Names    [2]string
 }
 
+// Writing reports whether the kernel has yet to get a reply with a timeout.
+func (t *Names) Writing() bool { return t.writing > 0 }
+
+// BeginWrite precedes such a reply.
+func (t *Names) BeginWrite() { t.writing++ }
+
+// EndWrite follows when it is written, and reports whether an expiry has been waiting for that.
+func (t *Names) EndWrite() (awaited bool) {
+	t.writing--
+	return t.writing == 0 && t.expiring > 0
+}
+
+// Suspend lets no name get a timeout until Resume, so that an expiry misses none.
+func (t *Names) Suspend() { t.expiring++ }
+
+// Resume ends one Suspend.
+func (t *Names) Resume() { t.expiring-- }
+
+// Changing reports whether a change of this client is in progress.
+func (t *Names) Changing() bool { return t.changing > 0 }
+
+// BeginChange lets no name get a timeout until EndChange, since the rank revokes nothing from the
+// author of a change.
+func (t *Names) BeginChange() { t.changing++ }
+
+// EndChange follows the change's reply.
+func (t *Names) EndChange(now int64) {
+	t.changing--
+	t.changed = now
+}
+
+// Steady reports whether neither an expiry nor a change is in progress.
+func (t *Names) Steady() bool { return t.expiring <= 0 && t.changing <= 0 }
+
+// LastRename is the latest one of this client into or out of the directory, or nil.
+func (t *Names) LastRename() *Rename { return t.rename }
+
+// Renaming remembers a rename until Sweep finds the directory idle.
+func (t *Names) Renaming(mv *Rename) { t.rename = mv }
+
+// FsRevoked ends the calm for the names of files.
+func (t *Names) FsRevoked(now int64) { t.revoked = now }
+
+// LeaseRevoked ends it for all names.
+func (t *Names) LeaseRevoked(now int64) { t.revoked, t.unleased = now, now }
+
 // Calm reports whether timeouts are likely to run out before they must be taken back. Names of
 // directories are few and every path walk needs them, so they get one even just after a change.
 func (t *Names) Calm(now int64, isDir bool) bool {
 	within := func(since, span int64) bool { return since != 0 && now-since < span }
-	if t.stalls > 0 && now-t.stalled < int64(time.Minute)<<min(t.stalls-1, 6) || within(t.Unleased, afterRevoke) {
+	if t.stalls > 0 && now-t.stalled < int64(time.Minute)<<min(t.stalls-1, 6) || within(t.unleased, afterRevoke) {
 		return false
 	}
-	return isDir || !within(t.Revoked, afterRevoke) && !within(t.Changed, afterChange)
+	return isDir || !within(t.revoked, afterRevoke) && !within(t.changed, afterChange)
 }
 
 // JustChanged reports whether this client is changing the directory, or did a moment ago.
 func (t *Names) JustChanged(now int64) bool {
-	return t.Changing > 0 || t.Changed != 0 && now-t.Changed < afterChange/5
+	return t.changing > 0 || t.changed != 0 && now-t.changed < afterChange/5
 }
 
 // Stalled notes an expiry that had to wait for the timeouts.
@@ -125,7 +171,7 @@ func (t *Names) Tracks(name string) bool { return t.until[name] != 0 || t.leavin
 
 // Active reports whether the kernel may trust any name, or a reply is on its way.
 func (t *Names) Active(now int64) bool {
-	return t.Writing > 0 || t.Expiring > 0 || now < t.last || len(t.threads) > 0
+	return t.writing > 0 || t.expiring > 0 || now < t.last || len(t.threads) > 0
 }
 
 // Pending returns the replies that their threads may not have applied.
@@ -179,12 +225,12 @@ func (t *Names) Threads(pass func(name string) bool) (threads []uint32) {
 
 // Sweep forgets the names whose timeouts have ended, and reports whether nothing is left.
 func (t *Names) Sweep(now int64) (empty bool) {
-	if len(t.threads) > 0 || t.Writing > 0 || t.Expiring > 0 || t.Rename != nil && t.Changing > 0 {
+	if len(t.threads) > 0 || t.writing > 0 || t.expiring > 0 || t.rename != nil && t.changing > 0 {
 		if now-t.swept < 5*Timeout {
 			return false
 		}
 	} else if now >= t.last {
-		t.until, t.threads, t.inos, t.Rename = nil, nil, nil, nil
+		t.until, t.threads, t.inos, t.rename = nil, nil, nil, nil
 		return true
 	}
 	t.swept = now

@@ -65,8 +65,7 @@ func (t *Trimmer) Unused(in *inode.Inode) {
 		if mayBeDeleted(in) {
 			t.checkSoon(in)
 		}
-		if in.MaybeUnlinked && !in.IsDir() {
-			in.MaybeUnlinked = false
+		if !in.IsDir() && in.TakeLinkDoubt() {
 			t.Kernel.Prune(in.Ino)
 		}
 		return

@@ -82,9 +82,7 @@ func (w *Writer) Put(in *inode.Inode, data []byte, off uint64) {
 	}
 	w.outdate(in, extent.At(off, len(data)))
 	in.Buffer.Put(data, off, func(ob *buffer.Object) { w.launch(in, ob) })
-	if in.Buffer.Since == 0 && in.Buffer.Unsent() {
-		in.Buffer.Since = w.Env.Now()
-	}
+	in.Buffer.Age(w.Env.Now)
 }
 
 // outdate tells the caches of a write.
@@ -96,7 +94,7 @@ func (w *Writer) outdate(in *inode.Inode, r extent.Range) {
 // Flush begins to send what is buffered of a file now.
 func (w *Writer) Flush(in *inode.Inode) {
 	if b := in.Buffer; b != nil && !w.FlushInline(in, false) {
-		b.Goal, b.Since = w.Budget.Seq(), 0
+		b.BeginFlush()
 		w.launchAll(in)
 	}
 }
@@ -114,8 +112,7 @@ func (w *Writer) Created(in *inode.Inode) {
 		return
 	}
 	for _, ob := range in.Buffer.Objects {
-		if ob.HeldBack {
-			ob.HeldBack = false
+		if ob.LetGo() {
 			w.launch(in, ob)
 		}
 	}
@@ -131,7 +128,7 @@ func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
 	switch {
 	case !ob.Ready():
 	case in.Changes.Creating():
-		ob.HeldBack = true
+		ob.HoldBack()
 		in.At.HurryJournal()
 	default:
 		in.Dirty.DataLaunched()
@@ -291,7 +288,7 @@ func (w *Writer) Drop(in *inode.Inode) (bytes int64) {
 
 // Cut drops the data beyond size of a file that is OnlyBuffered.
 func (w *Writer) Cut(in *inode.Inode, size uint64) {
-	all, since := in.Buffer.All(), in.Buffer.Since
+	all, since := in.Buffer.All(), in.Buffer.Since()
 	w.Drop(in)
 	for _, e := range all {
 		if e.Off < size {
@@ -299,7 +296,7 @@ func (w *Writer) Cut(in *inode.Inode, size uint64) {
 		}
 	}
 	if in.Buffer != nil {
-		in.Buffer.Since = since
+		in.Buffer.Replaces(since)
 	}
 }
 
@@ -331,7 +328,7 @@ func wait(o *op.Op, in *inode.Inode) error {
 func (w *Writer) Settle(o *op.Op, in *inode.Inode) error {
 	upTo, size := w.Budget.Seq(), in.Attr.Size
 	for in.Buffer.HoldsUpTo(upTo) {
-		if in.Buffer.Goal < upTo {
+		if in.Buffer.Goal() < upTo {
 			if w.Flush(in); in.Buffer == nil {
 				break // it went inline
 			}
@@ -341,7 +338,7 @@ func (w *Writer) Settle(o *op.Op, in *inode.Inode) error {
 		}
 	}
 	if b := in.Buffer; b != nil {
-		b.Stored, b.Insist = max(b.Stored, size), true
+		b.Settled(size)
 	}
 	return nil
 }
@@ -400,7 +397,7 @@ func (w *Writer) Tick(o *op.Op, now int64) {
 		w.queue(&w.outbox, refused...)
 	}
 	for in := range w.Files.Each(o) {
-		if since := in.Buffer.Since; since != 0 && now-since >= w.Caps.DirtyExpire/2 {
+		if since := in.Buffer.Since(); since != 0 && now-since >= w.Caps.DirtyExpire/2 {
 			w.Flush(in)
 		}
 	}
