@@ -107,7 +107,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	if cfg.CacheDir != "" {
 		c.files.Disk = diskcache.New(diskcache.Config{Dir: cfg.CacheDir, Size: cfg.CacheSize, Secret: cfg.CacheSecret}, cfg.Log)
 		c.walk.Dormant = &dormant.Caps{Live: caps, Limit: max(cfg.ReadAheadMax, readahead.MaxBytes)}
-		c.trim.Releasing, sessions.Optional = c.walk.Dormant.Keep, wire.ClientDiskCache
+		c.trim.Releasing, sessions.Optional = c.walk.Dormant.Retire, wire.ClientDiskCache
 	}
 	c.useKernel(noKernel{c.files})
 	c.seedBugs()

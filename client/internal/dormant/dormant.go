@@ -157,9 +157,9 @@ func memory(name string, st *wire.InodeStat) int64 {
 	return int64(fileBytes + len(name) + len(st.InlineData) + xattr.Bytes(st.Xattrs))
 }
 
-// Keep precedes the release of a cap. Without room it keeps the files that it has: in a dataset that is
+// Retire precedes the release of a cap. Without room it keeps the files that it has: in a dataset that is
 // read again and again, no others are worth more.
-func (c *Caps) Keep(in *inode.Inode) {
+func (c *Caps) Retire(in *inode.Inode) {
 	if c.Limit == 0 || in.ContentVersion() == 0 || !in.Knows(wire.MaskAll) || !in.Embedded || in.Clone || in.Unsettled() {
 		return
 	}

@@ -40,7 +40,7 @@ func (s scene) release(ino wire.Ino, name string) {
 	s.Alone(func(*op.Op) {
 		in.Version, in.Embedded = 7, true
 		in.LocateAt(s.dir, name)
-		s.caps.Keep(in)
+		s.caps.Retire(in)
 		s.Inodes.Remove(in)
 	})
 }

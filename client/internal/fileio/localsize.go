@@ -22,7 +22,7 @@ func (f *Files) resizeLocally(in *inode.Inode, r *wire.Request) bool {
 		return false
 	}
 	if size < a.Size {
-		f.Data.Cut(in, size)
+		f.Data.Truncate(in, size)
 	}
 	in.ResizeLocally(size)
 	return true

@@ -58,11 +58,11 @@ func (c *Cache) Put(in *inode.Inode, data []byte) {
 			break
 		}
 		old := c.Inodes.Get(ino)
-		keep := old != nil
-		if keep && old != in {
-			old.Try(func() { keep = c.evict(old, full) })
+		cached := old != nil
+		if cached && old != in {
+			old.Try(func() { cached = c.evict(old, full) })
 		}
-		if keep {
+		if cached {
 			c.push(ino)
 		}
 	}

@@ -206,7 +206,7 @@ func (c *Cache) writeChanges(o *op.Op, in *inode.Inode, off uint64, s objio.Span
 			return err
 		}
 	}
-	defer data.Hold(in, s)()
+	defer data.Charge(in, s)()
 	for data.Cancel(room); writeback.MustPrecede(in, r); {
 		if err := data.AwaitProgress(o, in); err != nil {
 			return err

@@ -3,7 +3,7 @@
 //  1. Mount. Every operation holds it, almost always shared. What concerns all inodes at once, such
 //     as a reconnect or an eviction, holds it exclusively and then needs no inode's lock. So state
 //     that only an exclusive holder changes can be read by every operation.
-//  2. Inode, in the order of their creation. Hold keeps that order. TryLock is allowed at any time.
+//  2. Inode, in the order of their creation. Stack keeps that order. TryLock is allowed at any time.
 //  3. Component: state that a component must change in one step with a message that it queues.
 //  4. Leaf: a queue, list or counter. No other lock is taken under it.
 //
@@ -50,8 +50,8 @@ type Leaf struct{ mu sync.Mutex }
 func (l *Leaf) Lock()   { enter(leafLevel); l.mu.Lock() }
 func (l *Leaf) Unlock() { l.mu.Unlock(); leave(leafLevel) }
 
-// Hold is the locks of one operation: Mount and a stack of inodes.
-type Hold struct {
+// Stack is the locks of one operation: Mount, and inodes above it.
+type Stack struct {
 	mount     *Mount
 	exclusive bool
 	inodes    []*Inode
@@ -59,91 +59,91 @@ type Hold struct {
 }
 
 // Acquire takes Mount, with an empty stack.
-func (h *Hold) Acquire(m *Mount, exclusive bool) {
-	clear(h.inodes)
-	h.mount, h.exclusive, h.inodes = m, exclusive, h.inodes[:0]
-	h.Resume()
+func (s *Stack) Acquire(m *Mount, exclusive bool) {
+	clear(s.inodes)
+	s.mount, s.exclusive, s.inodes = m, exclusive, s.inodes[:0]
+	s.Resume()
 }
 
 // Suspend releases all locks until Resume takes them again.
-func (h *Hold) Suspend() {
+func (s *Stack) Suspend() {
 	leave(mountLevel)
-	if h.gaps++; h.exclusive {
-		h.mount.rw.Unlock()
+	if s.gaps++; s.exclusive {
+		s.mount.rw.Unlock()
 		return
 	}
-	unlock(h.inodes)
-	h.mount.rw.RUnlock()
+	unlock(s.inodes)
+	s.mount.rw.RUnlock()
 }
 
 // Resume ends Suspend.
-func (h *Hold) Resume() {
-	if enter(mountLevel); h.exclusive {
-		h.mount.rw.Lock()
+func (s *Stack) Resume() {
+	if enter(mountLevel); s.exclusive {
+		s.mount.rw.Lock()
 		return
 	}
-	h.mount.rw.RLock()
-	h.lockInOrder()
+	s.mount.rw.RLock()
+	s.lockInOrder()
 }
 
 // SetExclusive changes how Mount is held, and returns how it was. A change leaves a gap.
-func (h *Hold) SetExclusive(exclusive bool) (was bool) {
-	if was = h.exclusive; was != exclusive {
-		h.Suspend()
-		h.exclusive = exclusive
-		h.Resume()
+func (s *Stack) SetExclusive(exclusive bool) (was bool) {
+	if was = s.exclusive; was != exclusive {
+		s.Suspend()
+		s.exclusive = exclusive
+		s.Resume()
 	}
 	return was
 }
 
 // Lock adds an inode, and returns the mark for Unlock. If the order demands it, the other inodes
 // are released meanwhile, which leaves a gap. An exclusive holder of Mount adds nothing.
-func (h *Hold) Lock(l *Inode) (mark int) {
+func (s *Stack) Lock(l *Inode) (mark int) {
 	check(inodeLevel)
-	if mark = len(h.inodes); h.TryLock(l) {
+	if mark = len(s.inodes); s.TryLock(l) {
 		return mark
 	}
-	if !slices.ContainsFunc(h.inodes, func(held *Inode) bool { return held.order > l.order }) {
+	if !slices.ContainsFunc(s.inodes, func(held *Inode) bool { return held.order > l.order }) {
 		l.mu.Lock()
-		h.inodes = append(h.inodes, l)
+		s.inodes = append(s.inodes, l)
 		return mark
 	}
-	unlock(h.inodes)
-	h.inodes, h.gaps = append(h.inodes, l), h.gaps+1
-	h.lockInOrder()
+	unlock(s.inodes)
+	s.inodes, s.gaps = append(s.inodes, l), s.gaps+1
+	s.lockInOrder()
 	return mark
 }
 
 // TryLock adds an inode if that needs no wait.
-func (h *Hold) TryLock(l *Inode) bool {
-	if h.exclusive || slices.Contains(h.inodes, l) {
+func (s *Stack) TryLock(l *Inode) bool {
+	if s.exclusive || slices.Contains(s.inodes, l) {
 		return true
 	}
 	ok := l.mu.TryLock()
 	if ok {
-		h.inodes = append(h.inodes, l)
+		s.inodes = append(s.inodes, l)
 	}
 	return ok
 }
 
 // Mark returns the present height of the stack.
-func (h *Hold) Mark() int { return len(h.inodes) }
+func (s *Stack) Mark() int { return len(s.inodes) }
 
 // Unlock releases the inodes that were added since mark.
-func (h *Hold) Unlock(mark int) {
-	if !h.exclusive {
-		unlock(h.inodes[mark:])
+func (s *Stack) Unlock(mark int) {
+	if !s.exclusive {
+		unlock(s.inodes[mark:])
 	}
-	clear(h.inodes[mark:])
-	h.inodes = h.inodes[:mark]
+	clear(s.inodes[mark:])
+	s.inodes = s.inodes[:mark]
 }
 
 // Gaps counts how often the locks were released. What was read before a gap may have changed.
-func (h *Hold) Gaps() uint64 { return h.gaps }
+func (s *Stack) Gaps() uint64 { return s.gaps }
 
-func (h *Hold) lockInOrder() {
+func (s *Stack) lockInOrder() {
 	var room [8]*Inode
-	sorted := append(room[:0], h.inodes...)
+	sorted := append(room[:0], s.inodes...)
 	slices.SortFunc(sorted, func(a, b *Inode) int { return cmp.Compare(a.order, b.order) })
 	for _, l := range sorted {
 		l.mu.Lock()

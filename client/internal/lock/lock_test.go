@@ -22,7 +22,7 @@ func TestInodesLockedInAnyOrderExcludeEachOther(t *testing.T) {
 	var wg sync.WaitGroup
 	for worker := range 8 {
 		wg.Go(func() {
-			var h Hold
+			var h Stack
 			for range 200 {
 				h.Acquire(&mount, worker == 0)
 				picked := rand.Perm(4)[:3]
@@ -45,11 +45,11 @@ func TestInodesLockedInAnyOrderExcludeEachOther(t *testing.T) {
 }
 
 func TestWrongOrderPanics(t *testing.T) {
-	for name, underLeaf := range map[string]func(*Hold){
-		"a leaf":      func(*Hold) { new(Leaf).Lock() },
-		"a component": func(*Hold) { new(Component).Lock() },
-		"an inode":    func(h *Hold) { h.Lock(&Inode{}) },
-		"a wait":      (*Hold).Suspend,
+	for name, underLeaf := range map[string]func(*Stack){
+		"a leaf":      func(*Stack) { new(Leaf).Lock() },
+		"a component": func(*Stack) { new(Component).Lock() },
+		"an inode":    func(h *Stack) { h.Lock(&Inode{}) },
+		"a wait":      (*Stack).Suspend,
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
@@ -57,7 +57,7 @@ func TestWrongOrderPanics(t *testing.T) {
 					t.Error("it was allowed under a leaf")
 				}
 			}()
-			var h Hold
+			var h Stack
 			h.Acquire(&Mount{}, false)
 			new(Leaf).Lock()
 			underLeaf(&h)

@@ -59,7 +59,7 @@ func NewEnv(log zerolog.Logger, now func() int64) *Env {
 // Op is one call of the client, or one piece of its background work. It belongs to one goroutine.
 type Op struct {
 	Caller
-	lock.Hold
+	lock.Stack
 	Background bool // no caller waits for it, so Waits keeps no durations
 	env        *Env
 	waiting    waiter

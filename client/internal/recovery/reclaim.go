@@ -30,7 +30,7 @@ type reclaim struct {
 	ranks     map[*session.Session]*evictedSession
 	files     map[*inode.Inode]*strandedFile
 	changes   []*strandedChange // in the order of each session
-	held      []*request.Call   // to be started at the end
+	postponed []*request.Call   // to be started at the end
 	lostLocks bool
 }
 
@@ -62,9 +62,9 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 		files: map[*inode.Inode]*strandedFile{}}
 	if old := r.reclaim; old != nil {
 		old.end(o)
-		next.held = old.held
+		next.postponed = old.postponed
 	}
-	next.hold(r.Sessions.TakeHeld()...)
+	next.postpone(r.Sessions.TakeHeld()...)
 	r.reclaim = next
 	for in := range r.Inodes.All {
 		next.strand(in)
@@ -76,12 +76,12 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	return next
 }
 
-func (r *reclaim) hold(calls ...*session.Call) {
+func (r *reclaim) postpone(calls ...*session.Call) {
 	for _, cl := range calls {
 		if request.Of(cl).SavedUnlock = nil; cl.Reclaims {
 			cl.Fail(op.ErrLost)
 		} else {
-			r.held = append(r.held, request.Of(cl))
+			r.postponed = append(r.postponed, request.Of(cl))
 		}
 	}
 }
@@ -95,7 +95,7 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 		}
 		cl := request.Of(e.Call)
 		if !e.Early && (cl.Reclaims || !s.Known) {
-			r.hold(e.Call)
+			r.postpone(e.Call)
 			continue
 		}
 		ch := &strandedChange{Entry: e, call: cl, rank: r.ranks[s], inodes: cl.Awaits,
@@ -111,7 +111,7 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 		r.changes = append(r.changes, ch)
 		cl.Settled(o, 0)
 	}
-	r.hold(reads...)
+	r.postpone(reads...)
 }
 
 func (r *reclaim) opened(s *session.Session, m *wire.SessionOpened) {
@@ -153,9 +153,9 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 	r.end(o)
 	r.reclaim = nil
 	for _, cl := range r.Sessions.EndReclaim() {
-		r.held = append(r.held, request.Of(cl))
+		r.postponed = append(r.postponed, request.Of(cl))
 	}
-	for _, cl := range r.held {
+	for _, cl := range r.postponed {
 		r.restart(cl)
 	}
 }
@@ -294,7 +294,7 @@ func (r *reclaim) end(o *op.Op) {
 			cl.Fail(op.ErrLost)
 		}
 	}
-	r.held = append(again, r.held...)
+	r.postponed = append(again, r.postponed...)
 	for in := range r.files {
 		in.Stranded = false
 		in.Save()

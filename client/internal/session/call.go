@@ -107,7 +107,7 @@ func (f *inFlight) oldest() wire.Tid {
 	return f.lastTid + 1
 }
 
-func (f *inFlight) keep(e *Entry) wire.Tid {
+func (f *inFlight) track(e *Entry) wire.Tid {
 	if f.lastTid++; e.unsafe() {
 		f.turns++
 	}
@@ -162,7 +162,7 @@ func (s *Session) Start(cl *Call) {
 	for i := range r.Release {
 		if u := &r.Release[i]; u.Dirty != 0 && u.FlushTid == 0 {
 			e := &Entry{Flush: new(*u)}
-			u.FlushTid = s.keep(e)
+			u.FlushTid = s.track(e)
 			e.Flush.FlushTid = e.Tid
 		}
 		r.Release[i].Oldest = s.oldest()
@@ -175,7 +175,7 @@ func (s *Session) Start(cl *Call) {
 func (s *Session) start(cl *Call) {
 	r, stage, urgent := cl.Req, mountstate.Sent, !cl.Async
 	if r.Op.Mutates() {
-		r.Tid = s.keep(&Entry{Call: cl, Early: cl.Async})
+		r.Tid = s.track(&Entry{Call: cl, Early: cl.Async})
 	} else {
 		s.readTid++
 		r.Tid, stage = s.readTid|wire.ReadTid, mountstate.Locking
@@ -205,7 +205,7 @@ func (s *Session) SendUpdate(u *wire.CapUpdate, urgent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if u.Dirty != 0 {
-		u.FlushTid = s.keep(&Entry{Flush: u, unsent: !s.IsOpen()})
+		u.FlushTid = s.track(&Entry{Flush: u, unsent: !s.IsOpen()})
 		u = new(*u)
 	}
 	if u.Oldest = s.oldest(); !s.IsOpen() {

@@ -19,7 +19,7 @@ import (
 
 // Room is what a write needs before it is accepted: memory within dirty_max, and space that the OSDs
 // have granted. A write without a grant is not buffered, so that the OSD's answer reaches the caller.
-// A Room is used at once, by Accept, WriteThrough or Hold, or else it is given to Cancel.
+// A Room is used at once, by Accept, WriteThrough or Charge, or else it is given to Cancel.
 type Room struct {
 	Granted bool
 	need    buffer.Need
@@ -95,8 +95,9 @@ func MustPrecede(in *inode.Inode, r extent.Range) bool {
 	return in.Changes.Creating() || in.Buffer.Holds(r)
 }
 
-// Hold charges a span that the caller writes itself, until it calls release.
-func (w *Writer) Hold(in *inode.Inode, s objio.Span) (release func()) {
+// Charge reserves memory and space for a span that the caller writes itself, until it calls
+// release.
+func (w *Writer) Charge(in *inode.Inode, s objio.Span) (release func()) {
 	var claim objecter.Claim
 	store, memory := w.Store.Granter, int64(s.Len())+buffer.ObjectOverhead
 	store.Charge(&claim, in.Object(s.Index), s.Space())
@@ -130,7 +131,7 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 	spans, pool := slices.Collect(objio.Spans(in.Layout, r)), in.Layout.Pool
 	releases, batch := make([]func(), len(spans)), objio.NewBatch(len(spans))
 	for i, s := range spans {
-		releases[i] = w.Hold(in, s)
+		releases[i] = w.Charge(in, s)
 	}
 	w.Cancel(room)
 	w.Through.Add(1)

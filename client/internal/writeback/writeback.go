@@ -286,8 +286,8 @@ func (w *Writer) Drop(in *inode.Inode) (bytes int64) {
 	return bytes
 }
 
-// Cut drops the data beyond size of a file that is OnlyBuffered.
-func (w *Writer) Cut(in *inode.Inode, size uint64) {
+// Truncate drops the data beyond size of a file that is OnlyBuffered.
+func (w *Writer) Truncate(in *inode.Inode, size uint64) {
 	all, since := in.Buffer.All(), in.Buffer.Since()
 	w.Drop(in)
 	for _, e := range all {
