@@ -11,7 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
-	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/wire"
@@ -42,31 +41,37 @@ func (f *Files) Resize(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Cal
 	if err := f.Quotas.Resize(o, &charge, in, size); err != nil {
 		return nil, err
 	}
-	// A file with pages that have no base grows under Fx. The rank would take Fb away for a truncation,
-	// and the kernel writes no page back during one (F4).
-	if in.Mapping.HasBaseless() && r.Set&^(wire.SetMtimeNow|wire.SetKillSuid) == wire.SetSize && size >= in.Attr.Size &&
-		in.Flags == 0 && in.Cap.Issued().Has(caps.FileExcl|caps.FileWr) && in.Attr.Mode&permission.SetIDBits == 0 {
-		end, err := f.Caps.AdmitWrite(o, &inode.Handle{Inode: in, Life: f.Sessions.Life}, size, 0, false)
-		if err == nil {
-			in.Blocks.Forget()
-			in.Wrote(end)
-			in.SaveSetAttrs()
-		}
-		return nil, err
+	if f.truncateWay(in, r, growAsWrite) == growAsWrite {
+		return nil, f.grow(o, in, size)
 	}
 	cl, err := f.truncate(o, in, r)
 	in.Kernel.TruncatedBy(o.PID, f.Env.Now())
 	return cl, err
 }
 
-// truncate gives up within the request all caps that the rank would have to revoke. While the request
-// waits the kernel holds write-back of the inode, and an invalidation could block on that (F4, B12).
+// grow carries out growAsWrite.
+func (f *Files) grow(o *op.Op, in *inode.Inode, size uint64) error {
+	end, err := f.Caps.AdmitWrite(o, &inode.Handle{Inode: in, Life: f.Sessions.Life}, size, 0, false)
+	if err != nil {
+		return err
+	}
+	in.Blocks.Forget()
+	in.Wrote(end)
+	in.SaveSetAttrs()
+	return nil
+}
+
+// truncate changes the size in one of the ways after growAsWrite.
 func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Call, error) {
 	if err := f.Permit.AddSetIDLoss(o, in, r); err != nil {
 		return nil, err
 	}
 	defer f.Atimes.Carry(in, r.Set)
-	if f.resizeLocally(in, r) {
+	if f.truncateWay(in, r, resizeInCache) == resizeInCache {
+		if r.Attr.Size < in.Attr.Size {
+			f.Data.Truncate(in, r.Attr.Size)
+		}
+		in.ResizeLocally(r.Attr.Size)
 		return nil, nil
 	}
 	if cl, err := f.TryAsync(o, r); err != nil {
@@ -75,6 +80,12 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 		in.Kernel.Resized(in.Attr.Size)
 		return nil, nil
 	}
+	return f.truncateAtRank(o, in, r)
+}
+
+// truncateAtRank gives up within the request all caps that the rank would have to revoke. While the
+// request waits the kernel holds write-back of the inode, and an invalidation could block on that (F4, B12).
+func (f *Files) truncateAtRank(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Call, error) {
 	if in.Mapping != nil {
 		in.Mapping.BeginTruncate(r.Attr.Size)
 	}
@@ -113,7 +124,7 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 // other host's revoke. The kernel then gets its reply first. The request is queued ahead of the
 // revoke's answer, and local calls on the file wait for its result.
 func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *request.Call, err error) {
-	if !in.Mapping.RevokeAwaitsTruncate() {
+	if f.truncateWay(in, r, answerEarly) == askRank {
 		return f.Requests.Do(o, r)
 	}
 	cl, oldSize, waiting := f.Requests.For(o, r), in.Attr.Size, true
