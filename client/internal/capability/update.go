@@ -115,7 +115,7 @@ func (m *Manager) Report(in *inode.Inode) {
 // EndWriting flushes what the last writer leaves and gives up the write caps, so that the next open
 // elsewhere needs no revoke. That may wait for another message, unless others work in the directory.
 func (m *Manager) EndWriting(in *inode.Inode) {
-	if u := &in.Use; u.Opens().Write+u.Writes()+u.ParkedWrites()+in.Changes.Truncations() == 0 && in.Buffer == nil {
+	if in.Use.Opens().Write == 0 && !in.ChangingData() && in.Buffer == nil {
 		m.GiveUp(in, capstate.WriteBits)
 	}
 	if in.Cap.ID() != 0 && in.At.IsOpen() && in.Alone() {

@@ -253,6 +253,11 @@ func (in *Inode) OnlyBuffered() bool {
 	return in.Buffer != nil && in.Buffer.Goal() == 0 && in.Inline.Limit() > 0 && !in.Attr.Sparse
 }
 
+// ChangingData reports whether a write or a truncation is in progress, or waits for caps.
+func (in *Inode) ChangingData() bool {
+	return in.Use.Writes()+in.Use.ParkedWrites()+in.Changes.Truncations() > 0
+}
+
 // Unflushed reports whether the OSDs or the rank have yet to be sent something.
 func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Unsent() || in.HasLateTime() }
 

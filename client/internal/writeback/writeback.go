@@ -21,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inline"
+	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/loss"
@@ -237,7 +238,7 @@ func (w *Writer) emptied(in *inode.Inode) {
 	case !in.At.IsOpen() || in.Cap.Revoking() || in.Cap.ID() == 0:
 	case in.Use.Opens().Write == 0:
 		w.Caps.EndWriting(in)
-	case in.Use.Turn.Short() && !in.HasLateTime() && in.Use.Writes()+in.Use.ParkedWrites()+in.Changes.Truncations() == 0:
+	case in.Use.Turn.Short() && !in.HasLateTime() && !in.ChangingData():
 		// Giving up the caps unasked saves the next appender the rest of the quantum.
 		in.Use.Turn.End()
 		in.Cap.Relinquish(caps.FileMask)
@@ -248,21 +249,16 @@ func (w *Writer) emptied(in *inode.Inode) {
 }
 
 // FlushInline sends a small file's data to the rank with its size, and gives up writing (I1). It
-// reports whether it could. A mapping writes back without Fw, so files that may have one stay out.
+// reports whether it could.
 func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
-	u, a, d := &in.Use, &in.Attr, &in.Dirty
-	switch {
-	case in.Buffer == nil || a.Size > uint64(in.Inline.Limit()) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
-		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending().Has(caps.FileCache) || !in.At.IsOpen(),
-		u.Opens().Write > 0 && !syncing || u.Opens().ReadWrite > 0 || in.Mapping.MayBeDirty(),
-		u.Writes()+u.ParkedWrites()+in.Changes.Truncations() > 0 || !d.Flushable() || !d.HasSize():
+	if in.Buffer == nil || w.Env.Wrong != 0 || !inlineCandidate(in, syncing).GoesInline() {
 		return false
 	}
-	parts, all := in.Buffer.Parts(extent.Between(0, a.Size))
+	parts, all := in.Buffer.Parts(extent.Between(0, in.Attr.Size))
 	if !all {
 		return false
 	}
-	data := make([]byte, a.Size)
+	data := make([]byte, in.Attr.Size)
 	parts.CopyTo(data)
 	in.Buffer.Drop()
 	defer w.dropped(in) // last: a rename that finds no buffered file must follow the update
@@ -275,6 +271,24 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	w.Inline.Put(in, data)
 	in.Save()
 	return true
+}
+
+func inlineCandidate(in *inode.Inode, syncing bool) inlinestate.Candidate {
+	opens := in.Use.Opens()
+	return inlinestate.Candidate{
+		Size:    in.Attr.Size,
+		Limit:   in.Inline.Limit(),
+		Sparse:  in.Attr.Sparse,
+		Deleted: in.Attr.Nlink == 0,
+
+		HasCaps:       in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) && in.Cap.Pending().Has(caps.FileCache) && in.At.IsOpen(),
+		SizeFlushable: in.Dirty.Flushable() && in.Dirty.HasSize(),
+
+		OpenForWriting: opens.Write > 0,
+		Syncing:        syncing,
+		MayBeMapped:    opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
+		Changing:       in.ChangingData(),
+	}
 }
 
 // Drop forgets what is buffered of a file, flights included, and returns how much that was.
