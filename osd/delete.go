@@ -25,8 +25,11 @@ func (p *pg) abandon() {
 func (p *pg) mayDelete() bool {
 	e, s := &p.o.env, p.set
 	down := func(m clustermap.Member) bool { return !e.Map.IsUp(m) }
-	return p.removed || s.Role == acting.None && e.Now-s.AdoptedAt >= p.o.cfg.StrayNs &&
-		!s.Undersized() && len(s.InSync) > 0 && len(s.Learners) == 0 && !slices.ContainsFunc(s.InSync, down)
+	if p.removed {
+		return true
+	}
+	strayForLong := s.Role == acting.None && e.Now-s.AdoptedAt >= p.o.cfg.StrayNs
+	return strayForLong && !s.Undersized() && len(s.InSync) > 0 && len(s.Learners) == 0 && !slices.ContainsFunc(s.InSync, down)
 }
 
 // deleteTick starts or resumes the deletion. The store first records that the copy is not whole.

@@ -176,8 +176,10 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 	// An open file that rests will want no caps before its next use.
 	rests := now-max(in.Use.LastRead(), in.Use.LastWrite()) >= m.Inodes.WantedDelay && d.Flushes() == 0 &&
 		!in.Mapping.MayBeDirty() && in.Wanted() == 0
-	if !d.Unsent() && in.Buffer == nil && in.Cap.Reported() == 0 && (!in.Use.Opens().Any() || rests) &&
-		(in.Quota.Realm() == 0 || !m.Quotas.MayBeUnlinked(in)) {
+	nothingToTell := !d.Unsent() && in.Buffer == nil && in.Cap.Reported() == 0
+	unused := !in.Use.Opens().Any() || rests
+	joinsQuotas := in.Quota.Realm() != 0 && m.Quotas.MayBeUnlinked(in)
+	if nothingToTell && unused && !joinsQuotas {
 		m.Inodes.Active.Remove(in)
 		in.Reconsider()
 	}

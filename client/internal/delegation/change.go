@@ -71,8 +71,12 @@ func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 // lostFs reports whether a change of entries cannot be predicted because another client has taken Fs on
 // dir away. That one may be long gone, which the rank can tell.
 func lostFs(r *wire.Request, dir *inode.Inode) bool {
-	return r.Op.ChangesEntries() && dir != nil && dir.Dir != nil && dir.Cap.ID() != 0 && !dir.HasFs() && !dir.HasParts() &&
-		!dir.Dir.Shared && dir.At.IsOpen() && dir.At.Speaks(wire.Level3)
+	if !r.Op.ChangesEntries() || dir == nil || dir.Dir == nil {
+		return false
+	}
+	lost := dir.Cap.ID() != 0 && !dir.HasFs()
+	usedByOthers := dir.HasParts() || dir.Dir.Shared
+	return lost && !usedByOthers && dir.At.IsOpen() && dir.At.Speaks(wire.Level3)
 }
 
 // MakesInode reports whether a request creates one in a directory.

@@ -36,8 +36,13 @@ func (p *prediction) undelegated() *inode.Inode {
 
 // certain reports whether the cache knows these attributes of in, and no change of it is under way.
 func certain(in *inode.Inode, mask wire.AttrMask) bool {
-	return in != nil && in.At.IsOpen() && !in.Cap.Revoking() && in.Knows(mask) && in.Flags == 0 && in.Attr.Nlink > 0 &&
-		in.Changes.Replays()+in.Changes.Truncations() == 0 && !in.Changes.EarlyTruncate()
+	if in == nil {
+		return false
+	}
+	known := in.At.IsOpen() && !in.Cap.Revoking() && in.Knows(mask)
+	ordinary := in.Flags == 0 && in.Attr.Nlink > 0
+	changing := in.Changes.Replays()+in.Changes.Truncations() != 0 || in.Changes.EarlyTruncate()
+	return known && ordinary && !changing
 }
 
 func certainDir(dir *inode.Inode) bool {
@@ -163,15 +168,18 @@ func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool
 
 // certainTimes reports whether everything that changes the times of in has been sent.
 func certainTimes(in *inode.Inode) bool {
-	return in.Knows(wire.MaskFile) && !in.Unflushed() && in.Use.Writes()+in.Use.ParkedWrites() == 0 && !in.Mapping.MayBeDirty() &&
-		(in.Dir == nil || !in.Dir.Timeouts.Changing() && !in.HasParts())
+	dataMayChange := in.Use.Writes()+in.Use.ParkedWrites() != 0 || in.Mapping.MayBeDirty()
+	entriesMayChange := in.Dir != nil && (in.Dir.Timeouts.Changing() || in.HasParts())
+	return in.Knows(wire.MaskFile) && !in.Unflushed() && !dataMayChange && !entriesMayChange
 }
 
 // certainShrink reports whether r removes stored data from a file that no I/O is using.
 func certainShrink(in *inode.Inode, r *wire.Request) bool {
-	return r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize && in.IsFile() && certainTimes(in) &&
-		r.Attr.Size < in.Attr.Size && in.Use.Reads()+in.Use.ParkedReads() == 0 && in.Cap.Issued().Has(caps.FileShared) &&
-		!in.Inline.Active() && in.Dirty.Flushes() == 0 && in.Mapping == nil
+	sizeOnly := r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize
+	removesObjects := in.IsFile() && r.Attr.Size < in.Attr.Size && !in.Inline.Active()
+	rankIsCurrent := certainTimes(in) && in.Dirty.Flushes() == 0 && in.HasFs()
+	unused := in.Use.Reads()+in.Use.ParkedReads() == 0 && in.Mapping == nil
+	return sizeOnly && removesObjects && rankIsCurrent && unused
 }
 
 // shrink applies such a truncation. I/O then waits for caps, which come when the data is gone.

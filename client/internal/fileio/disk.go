@@ -18,8 +18,12 @@ func (f *Files) usesDisk(in *inode.Inode) bool { return f.Disk != nil && in.Cont
 // lacksVersion reports whether an open should ask for the content version. No message brings that of a
 // file which this client has written.
 func (f *Files) lacksVersion(in *inode.Inode, m Mode) bool {
-	return f.Disk != nil && in.Version == 0 && !m.Write && in.Use.Opens().Write == 0 && in.Attr.Size > 0 && !in.Inline.Active() &&
-		in.Cap.Implemented()&capstate.WriteBits == 0 && in.At.Speaks(wire.Level3)
+	if f.Disk == nil || in.Version != 0 {
+		return false
+	}
+	written := m.Write || in.Use.Opens().Write != 0 || in.Cap.Implemented()&capstate.WriteBits != 0
+	hasObjects := in.Attr.Size > 0 && !in.Inline.Active()
+	return !written && hasObjects && in.At.Speaks(wire.Level3)
 }
 
 // objectReader begins to read a range of a file's object. It runs without locks.

@@ -179,8 +179,12 @@ func (c *Cache) Revoking(in *inode.Inode, leaving caps.Bits, mapped bool) bool {
 		c.leaseNames(in)
 	}
 	dir := in.Parent()
-	return in.KernelTrustsAttrs() || losesOwner(in, leaving) && dir != nil && c.inodes.Timed.Has(dir) ||
-		in.Kernel.Known() && (mapped && mayBeMapped(in) || leaving.Has(caps.FileShared) && c.hasUnleasedNames(in))
+	reachedByName := losesOwner(in, leaving) && dir != nil && c.inodes.Timed.Has(dir)
+	if in.KernelTrustsAttrs() || reachedByName {
+		return true
+	}
+	mayHaveDirtyPages := mapped && mayBeMapped(in)
+	return in.Kernel.Known() && (mayHaveDirtyPages || leaving.Has(caps.FileShared) && c.hasUnleasedNames(in))
 }
 
 // losesOwner reports whether another host may change the owner. The kernel would refuse the new owner

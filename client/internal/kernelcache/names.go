@@ -39,8 +39,9 @@ func timeoutOf(n Namer) int64 {
 // give gives a covered name a timeout, if it may have one, and returns that. in is nil for an absent
 // name. With several ranks many hosts use the directory, and the kernel would have to forget all the time.
 func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, now int64) int64 {
-	if c.namer == nil || dir.Cap.Revoking() || c.env.Wrong != 0 || c.env.Leaving || o.PID == 0 || !dir.At.IsOpen() ||
-		name == ".." || dir.HasParts() {
+	mountGives := c.namer != nil && c.env.Wrong == 0 && !c.env.Leaving
+	coverLasts := !dir.Cap.Revoking() && dir.At.IsOpen() && !dir.HasParts()
+	if !mountGives || !coverLasts || o.PID == 0 || name == ".." {
 		return 0
 	}
 	t, ttl := &dir.Dir.Timeouts, min(timeoutOf(c.namer), dir.At.KernelTimeout(now))

@@ -64,8 +64,9 @@ func (c *Cache) show(o *op.Op, in *inode.Inode, stale func() bool) (inode.Attr, 
 // has no timeout, and so no stat shows it.
 func (c *Cache) KeepPages(in *inode.Inode) (inode.Attr, bool) {
 	const writing = int64(100 * time.Millisecond)
-	if !in.Mapping.MayBeDirty() || in.Kernel.Behind() || in.HasStalePages() || !in.Knows(inode.StatMask) ||
-		in.Kernel.ShownSize() != in.Attr.Size || in.AsShown() || c.env.Now()-in.Use.LastWrite() > writing {
+	pagesCurrent := in.Mapping.MayBeDirty() && !in.Kernel.Behind() && !in.HasStalePages()
+	onlyMtimeMoved := in.Kernel.ShownSize() == in.Attr.Size && !in.AsShown()
+	if !pagesCurrent || !onlyMtimeMoved || !in.Knows(inode.StatMask) || c.env.Now()-in.Use.LastWrite() > writing {
 		return inode.Attr{}, false
 	}
 	a := in.Peek()

@@ -108,8 +108,11 @@ func (w *Walker) fetchFile(o *op.Op, row *wire.DirEntry) bool {
 		return false
 	}
 	in := w.inodes.Lock(o, row.Ino)
-	if in == nil || !in.Prefetched() || in.Guess.Amount() > 0 || in.Inline.Active() || !in.Knows(wire.MaskFile) ||
-		in.Attr.Size == 0 || in.Attr.Size > min(maxFile, uint64(w.bytes.most)) || in.Layout.ObjectSize == 0 {
+	if in == nil || !in.Prefetched() || in.Guess.Amount() > 0 || !in.Knows(wire.MaskFile) {
+		return true
+	}
+	hasObjects := in.Attr.Size > 0 && !in.Inline.Active() && in.Layout.ObjectSize != 0
+	if !hasObjects || in.Attr.Size > min(maxFile, uint64(w.bytes.most)) {
 		return true
 	}
 	if !w.guess(in, int64(extent.Between(0, in.Attr.Size).Space())) {

@@ -134,8 +134,9 @@ func (w *Walker) Opened(o *op.Op, in *inode.Inode, asked bool) {
 
 // calm reports whether dir can be listed without disturbing another client.
 func (w *Walker) calm(dir *inode.Inode) bool {
-	return dir.IsDir() && dir.Knows(wire.MaskFile) && dir.HasFs() && !dir.HasParts() && dir.At.IsOpen() &&
-		w.inodes.Env.Wrong == 0 && !w.inodes.Env.Leaving && !w.inodes.Sessions.Closing
+	unshared := dir.IsDir() && dir.Knows(wire.MaskFile) && dir.HasFs() && !dir.HasParts()
+	ending := w.inodes.Env.Leaving || w.inodes.Sessions.Closing
+	return unshared && dir.At.IsOpen() && !ending && w.inodes.Env.Wrong == 0
 }
 
 func (w *Walker) windowOf(in *inode.Inode) *window {

@@ -126,8 +126,8 @@ func (a *Applier) renamed(cl *request.Call, from, to *inode.Inode) {
 	}
 	source, knowsSource := from.Believes(r.Name)
 	target, knowsTarget := to.Believes(r.NewName)
-	known := r.RenameFlags&wire.RenameWhiteout == 0 && knowsSource && knowsTarget && source != 0 && from.At == to.At &&
-		!from.HasParts() && !to.HasParts()
+	oneRank := from.At == to.At && !from.HasParts() && !to.HasParts()
+	known := r.RenameFlags&wire.RenameWhiteout == 0 && knowsSource && knowsTarget && source != 0 && oneRank
 	if to.At != cl.Session || to.HasParts() {
 		a.Requests.Outdate(to)
 	}

@@ -157,8 +157,10 @@ func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []ui
 		}
 		wire.CutSums(steps[:1], 0, sums)
 		crc, exists := h.storedCRC(pg, name)
-		if !intact || len(data) == 0 || len(data) > wire.MaxObjectBytes || exists && crc != m.CRC || // EC1
-			m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool) || !h.TakeSpace(object.Growth(steps), m.ForClient) {
+		wellFormed := intact && len(data) > 0 && len(data) <= wire.MaxObjectBytes
+		differs := exists && crc != m.CRC // EC1
+		misdirected := m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool)
+		if !wellFormed || differs || misdirected || !h.TakeSpace(object.Growth(steps), m.ForClient) {
 			answer(wire.ShardRefused, 0, nil)
 			return
 		}
