@@ -32,7 +32,7 @@ func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 // NewUpdate says which bits the client keeps and wants, with the dirty fields that may be flushed. The
 // caller must send it before it unlocks in.
 func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
-	c, d, a := &in.Cap, &in.Dirty, &in.Attr
+	c, d, a := &in.Cap, &in.Dirty, in.Attr
 	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID(), Seq: c.Applied(), Mseq: c.Mseq(), Retained: c.Implemented(), Wanted: in.Wanted()}
 	if u.Mapped = in.Mapping != nil; in.Delegated() {
 		u.Retained |= caps.FileExcl

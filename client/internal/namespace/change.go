@@ -246,7 +246,7 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 		return syscall.ESTALE
 	case in.Used():
 		return syscall.EBUSY
-	case !unused.Holds(&in.Attr):
+	case !unused.Holds(new(in.Attr)):
 		return syscall.ECANCELED
 	}
 	if unused.AgedCap = 0; n.Env.Now()-r.capSince > 2*in.At.Validity {

@@ -237,9 +237,9 @@ func (r *reclaim) replay(o *op.Op, ch *strandedChange) bool {
 	case wire.OpCreate:
 		req.Want, req.OpenFlags = 0, req.OpenFlags|syscall.O_EXCL
 	case wire.OpUnlink, wire.OpRmdir:
-		req.Expect = &wire.Expect{Name: &in.Ino}
+		req.Expect = &wire.Expect{Name: new(in.Ino)}
 	case wire.OpRename:
-		if req.Expect = (&wire.Expect{Name: &in.Ino, NewName: new(wire.Ino)}); replaced != nil {
+		if req.Expect = (&wire.Expect{Name: new(in.Ino), NewName: new(wire.Ino)}); replaced != nil {
 			*req.Expect.NewName = replaced.Ino
 			if !r.restore(o, r.files[in]) || r.Data.Settle(o, in) != nil || r.Data.Losses.TakeUnreported(o, in.Ino) != nil {
 				return false

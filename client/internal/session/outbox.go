@@ -147,7 +147,7 @@ func (s *Session) enqueueReleases(urgent bool) {
 }
 
 func (s *Session) trace(direction string, m wire.Message) {
-	if log := &s.env.Log; log.GetLevel() <= zerolog.TraceLevel {
-		log.Trace().Int32("rank", int32(s.Rank)).Str(direction, fmt.Sprintf("%T%+v", m, m)).Msg("session")
+	if s.env.Log.GetLevel() <= zerolog.TraceLevel {
+		s.env.Log.Trace().Int32("rank", int32(s.Rank)).Str(direction, fmt.Sprintf("%T%+v", m, m)).Msg("session")
 	}
 }

@@ -170,7 +170,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 // was used in a way that the rank has yet to learn of.
 func (t *Trimmer) releaseUnused(s *session.Session, u *wire.Unused) {
 	switch in := t.Inodes.Get(u.Ino); {
-	case in == nil || in.At != s || in.IsDir() || !u.Holds(&in.Attr):
+	case in == nil || in.At != s || in.IsDir() || !u.Holds(new(in.Attr)):
 	case t.Idle.Has(in):
 		t.Drop(in)
 	case t.surrender(in) && t.Kernel.Prunes():
