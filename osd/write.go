@@ -3,6 +3,7 @@ package osd
 import (
 	"cmp"
 
+	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -14,71 +15,107 @@ import (
 // write runs a mutating operation on the newest state and logs its result (§4.3). It returns false
 // if the operation must wait, because it builds on damaged data or its object is being copied.
 func (p *pg) write(q *op) bool {
-	o, name := p.o, q.msg.Object
 	if p.awaitsRepair(q) {
 		return false
 	}
-	if p.holds.Held(name) {
+	if p.holds.Held(q.msg.Object) {
 		q.why = whyDisk
 		return false
 	}
+	x, view, ready := p.execWrite(q)
+	if !ready || !p.admitDamage(q, &x, view) {
+		return false
+	}
+	changes, ready := p.planWrite(q, &x, view != nil)
+	if !ready {
+		return false
+	}
+	p.logChanges(q, &x, changes)
+	p.logWrite(q, &x)
+	return true
+}
+
+// execWrite computes an operation's result and its steps, and changes nothing. The view is nil unless
+// the object has coded blocks. It reports false if shards must be fetched first.
+func (p *pg) execWrite(q *op) (x object.Result, view *object.View, ready bool) {
 	objects, view := p.objectsFor(q)
-	x := objects.Exec(name, q.msg.Ops, object.ReadNow)
+	x = objects.Exec(q.msg.Object, q.msg.Ops, object.ReadNow)
 	if needsShards(view) {
 		p.fetchShards(q, view)
-		return false
+		return x, view, false
 	}
 	if q.msg.Flags&wire.OSDExisting != 0 && !x.Existed {
 		x.Errno, x.Muts = cmp.Or(x.Errno, object.ENOENT), nil
 	}
-	if lacksShards(view) {
+	return x, view, true
+}
+
+// admitDamage fails a result with EIO if it builds on data that cannot be had. It reports false if the
+// operation must wait for a repair instead.
+func (p *pg) admitDamage(q *op, x *object.Result, view *object.View) bool {
+	switch name := q.msg.Object; {
+	case lacksShards(view):
 		x.Errno, x.Muts = object.EIO, nil
-	} else if p.meetsDamage(name, &x, p.nextVersion()) {
-		if p.busy(name) { // no replica is sure to have the newest state
-			q.why = whyWrite
-			return false
-		}
-		if p.repairs.Repair(name) {
-			q.why = whyHeal
-			return false
-		}
-		if x.Errno != 0 || !object.OnlyShortens(x.Muts) { // the block at the new end just stays damaged
-			x.Errno, x.Muts = object.EIO, nil
-		}
-	}
-	blocks, ready := p.encodeDirectly(q, &x)
-	if !ready {
+	case !p.meetsDamage(name, x, p.nextVersion()):
+	case p.busy(name): // no replica is sure to have the newest state
+		q.why = whyWrite
 		return false
-	}
-	changes, ready := p.planLayers(q, &x)
-	if ready {
-		if blocks != nil && x.Errno == 0 {
-			x.Muts = withoutData(x.Muts, blocks.Size)
-		}
-		changes, ready = p.adaptToShards(q, &x, view != nil, changes)
-	}
-	if !ready {
+	case p.repairs.Repair(name):
+		q.why = whyHeal
 		return false
+	case x.Errno != 0 || !object.OnlyShortens(x.Muts): // the block at the new end just stays damaged
+		x.Errno, x.Muts = object.EIO, nil
 	}
-	p.installDirect(q, &x, blocks)
+	return true
+}
+
+// planWrite fits the steps to snapshots and to erasure coding, and returns the changes that must be
+// logged ahead of them. It reports false while it waits for shards or for the disk.
+func (p *pg) planWrite(q *op, x *object.Result, coded bool) (changes []layers.Change, ready bool) {
+	blocks, ready := p.encodeDirectly(q, x)
+	if !ready {
+		return nil, false
+	}
+	changes, ready = p.planLayers(q, x)
+	if !ready {
+		return nil, false
+	}
+	if blocks != nil && x.Errno == 0 {
+		x.Muts = withoutData(x.Muts, blocks.Size)
+	}
+	changes, ready = p.adaptToShards(q, x, coded, changes)
+	if !ready {
+		return nil, false
+	}
+	p.installDirect(q, x, blocks)
+	return changes, true
+}
+
+// logChanges logs those changes, each as an entry of its own.
+func (p *pg) logChanges(q *op, x *object.Result, changes []layers.Change) {
 	for _, c := range changes {
-		if p.logOwn(c); c.Name == name {
+		p.logOwn(c)
+		if c.Name == q.msg.Object {
 			x.Stored = versionAfter(p.log.Last(), c.Muts)
 		}
 		if q.msg.Ops[0].Kind == wire.ObjAcceptLoss {
 			p.repairs.Replaced(c.Name)
 		}
 	}
+}
+
+// logWrite logs the operation's own entry. The client is answered when that commits.
+func (p *pg) logWrite(q *op, x *object.Result) {
+	o := p.o
 	o.env.Stats.Writes++
 	if q.msg.Flags&wire.OSDResent != 0 {
 		o.env.Stats.Resent++
 	}
-	e := p.newEntry(q, &x, p.nextVersion())
+	e := p.newEntry(q, x, p.nextVersion())
 	if o.cfg.Logged != nil {
 		o.cfg.Logged(p.id, e.LogEntry)
 	}
 	p.appendEntry(e)
-	return true
 }
 
 func (p *pg) nextVersion() wire.Version {
