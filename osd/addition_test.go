@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -14,7 +13,7 @@ import (
 func TestNobodyIsAddedBeforeThePrimaryIsActive(t *testing.T) {
 	for _, f := range []Fault{0, FaultAddBeforeActive} {
 		w := newTrio(t)
-		w.osds[1].env.Faults = env.Fault(f)
+		w.osds[1].seedBugs(f)
 		w.put("o", "hello")
 		w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 0 } // cut off, its leases are not handed back
 		m := testMap(2, 2, 1, 0, 1, 2)

@@ -4,7 +4,6 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -66,7 +65,7 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 // tryActivate begins to serve once all members are reconciled and the lease that this OSD granted
 // to an earlier primary has ended (§6.5, R7).
 func (p *pg) tryActivate() {
-	if p.set.Active || !p.peering.Done() || p.leases.GrantLeft() > 0 && !p.o.env.Fault(env.NoLeaseWait) {
+	if p.set.Active || !p.peering.Done() || p.o.rules.awaitsGrant(p) {
 		return
 	}
 	p.set.Active = true

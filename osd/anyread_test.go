@@ -6,7 +6,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -82,7 +81,7 @@ func (w *trio) leased(id int) {
 func TestWhatWasLentToADroppedMemberIsWaitedFor(t *testing.T) {
 	for _, f := range []Fault{0, FaultNoDropWait} {
 		w := newTrio(t)
-		w.osds[0].env.Faults = env.Fault(f)
+		w.osds[0].seedBugs(f)
 		w.leased(2)
 		w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 2 } // nor do its own words matter
 		w.away(2)
@@ -162,7 +161,7 @@ func TestADamagedCopyFoundByAMembersReadIsMended(t *testing.T) {
 func TestNobodyLendsMoreThanHeHolds(t *testing.T) {
 	for _, f := range []Fault{0, FaultLendFreely} {
 		w := newTrio(t)
-		w.osds[0].env.Faults = env.Fault(f)
+		w.osds[0].seedBugs(f)
 		w.leased(1)
 		w.lose = func(to wire.OSDID, m wire.Message) bool { return to == 2 }
 		late := 0
@@ -183,7 +182,7 @@ func TestNobodyLendsMoreThanHeHolds(t *testing.T) {
 func TestANewcomerCoversWhatIsLent(t *testing.T) {
 	for _, f := range []Fault{0, FaultLendPending} {
 		w := newTrio(t)
-		w.osds[0].env.Faults = env.Fault(f)
+		w.osds[0].seedBugs(f)
 		w.away(2)
 		w.leased(1)
 		w.learning(3)
@@ -228,7 +227,7 @@ func splitMap(epoch wire.Epoch, interval uint64, s ...wire.OSDID) (*clustermap.O
 func TestAPartWaitsForWhatWasLentBeforeTheSplit(t *testing.T) {
 	for _, f := range []Fault{0, FaultSplitNoLent} {
 		w := newTrio(t)
-		w.osds[0].env.Faults = env.Fault(f)
+		w.osds[0].seedBugs(f)
 		w.leased(2)
 		w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 2 } // it hears of nothing
 		split, part := splitMap(2, 2, 0, 1, 2)
@@ -246,7 +245,7 @@ func TestAPartWaitsForWhatWasLentBeforeTheSplit(t *testing.T) {
 func TestAMemberAnswersForNothingThatASplitTookAway(t *testing.T) {
 	for _, f := range []Fault{0, FaultSplitUnchecked} {
 		w := newTrio(t)
-		w.osds[1].env.Faults = env.Fault(f)
+		w.osds[1].seedBugs(f)
 		w.leased(1)
 		m, part := splitMap(2, 2, 0, 1, 2)
 		w.osds[1].Step(&Event{Kind: EvMap, Now: w.now, Map: m})

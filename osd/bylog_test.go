@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
@@ -200,7 +199,7 @@ func TestWhatAnOSDHasLeftIsRemoved(t *testing.T) {
 func TestALearnerAheadOfItsLogIsNotFilled(t *testing.T) {
 	for _, f := range []Fault{0, FaultFilledAhead} {
 		w := newTrio(t)
-		w.osds[2].env.Faults = env.Fault(f)
+		w.osds[2].seedBugs(f)
 		w.put("o", "old")
 		w.lose = func(to wire.OSDID, m wire.Message) bool { _, repl := m.(*wire.Repl); return repl }
 		w.learning(2)

@@ -2,7 +2,6 @@ package osd
 
 import (
 	"github.com/capstan-fs/capstan/osd/internal/acting"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -100,7 +99,7 @@ func (p *pg) onAck(from wire.OSDID, m *wire.ReplAck) {
 			p.advance(wire.NoOSD)
 			return
 		}
-	case !q.Confirmed && !e.Fault(env.AckAnyInterval):
+	case !p.o.rules.acksCount(q):
 		return
 	}
 	if p.sender.OnAck(q, m) {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -59,7 +58,7 @@ func (w *trio) garbage(id int, f Fault) {
 func TestAMemberDoesNotAcknowledgeGarbage(t *testing.T) {
 	for _, f := range []Fault{0, FaultAckDamaged} {
 		w := newTrio(t)
-		w.osds[1].env.Faults = env.Fault(f)
+		w.osds[1].seedBugs(f)
 		w.put("o", "hello")
 		w.garbage(1, f)
 	}
@@ -71,8 +70,8 @@ func TestAMemberDoesNotAcknowledgeGarbage(t *testing.T) {
 func TestAProposedLearnerDoesNotAcknowledgeGarbage(t *testing.T) {
 	for _, f := range []Fault{0, FaultFilledLacks, FaultPendingLacks} {
 		w := newTrio(t)
-		w.osds[0].env.Faults = env.Fault(f)
-		w.osds[2].env.Faults = env.Fault(f)
+		w.osds[0].seedBugs(f)
+		w.osds[2].seedBugs(f)
 		w.put("o", "hello")
 		w.learning(2)
 		w.run(30)

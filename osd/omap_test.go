@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/msgr"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -119,7 +118,7 @@ func TestLearnersAndUnreadablePairs(t *testing.T) {
 		w := newTrio(t)
 		w.dir("d")
 		for i := range 3 {
-			w.osds[i].env.Faults = env.Fault(f)
+			w.osds[i].seedBugs(f)
 			w.stores[i].DamageOmap(testPG, "d", "b")
 		}
 		w.stores[2].Submit(&Txn{PG: testPG, Objs: []ObjTxn{{Name: "d", Remove: true}}}, func(error) {})

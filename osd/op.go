@@ -8,7 +8,6 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/coder"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
@@ -89,7 +88,7 @@ func (o *OSD) clientOp(q *op, data []byte, sums []uint32) {
 
 func (o *OSD) start(q *op) {
 	m := q.msg
-	if !o.lives || m.Epoch > o.env.Map.Epoch && !o.env.Fault(env.NoBarrier) {
+	if !o.lives || o.rules.aheadOfMap(m) {
 		q.why = whyMap
 		o.waitMap = append(o.waitMap, q)
 		o.wantEpoch(m.Epoch)
@@ -114,7 +113,7 @@ func (o *OSD) start(q *op) {
 		o.reply(q, &wire.OSDReply{Errno: object.EINVAL})
 		return
 	}
-	if at := o.env.Map.PGOf(wire.ObjectID{Pool: m.PG.Pool, Name: m.Object}); at != m.PG && !o.env.Fault(env.SplitUnchecked) {
+	if at := o.rules.pgOf(m); at != m.PG {
 		if clustermap.SplitFrom(at.Num, m.PG.Num+1) == m.PG.Num { // aimed by a map from before a split
 			o.reply(q, &wire.OSDReply{Status: wire.OSDWrong})
 		} else {

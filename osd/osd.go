@@ -239,6 +239,7 @@ type Effects struct {
 type OSD struct {
 	cfg    Config
 	env    env.Env
+	rules  rules
 	store  Store
 	space  *space.Tracker
 	disk   *sched.Scheduler
@@ -287,7 +288,7 @@ func New(cfg Config, st Store, now int64) *OSD {
 		fetches: map[uint64]*fetching{}, jobs: map[uint64]*job{}}
 	o.env = env.Env{ID: cfg.ID, Instance: cfg.Instance, UUID: st.UUID(), Now: now, Unix: now, Map: &clustermap.OSDMap{},
 		LeaseNs: cfg.LeaseNs, GraceNs: cfg.GraceNs, ReconNs: cfg.ReconNs, ResendNs: cfg.ResendNs,
-		LogKeep: cfg.LogKeep, OmapPart: cfg.OmapPart, Faults: env.Fault(cfg.Faults), Out: output{&o.eff}}
+		LogKeep: cfg.LogKeep, OmapPart: cfg.OmapPart, IsSelf: o.isSelf, Out: output{&o.eff}}
 	if !st.Fresh() {
 		o.env.BootLease = now + lease.Span(cfg.LeaseNs)
 	}
@@ -296,6 +297,8 @@ func New(cfg Config, st Store, now int64) *OSD {
 	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce, o.cfg.Buffer)
 	o.coders.RestNs, o.coders.MinBytes = cfg.CodeAfterNs, uint64(cfg.CodeFromBytes)
 	o.coders.DirectBytes = uint64(max(cfg.DirectFromBytes, cfg.CodeFromBytes))
+	o.rules = newRules(o)
+	o.seedBugs(cfg.Faults)
 	for _, id := range st.PGs() {
 		if pool, hidden := shards.PoolOf(id); hidden {
 			o.holder.Load(pool)
@@ -505,18 +508,7 @@ func (o *OSD) peerMsg(ev *Event) {
 		return
 	}
 	if interval < p.set.Interval {
-		if a, ok := ev.Msg.(*wire.ReplAck); ok && o.env.Fault(env.AckAnyInterval) && p.primary() {
-			p.onAck(from, a)
-		}
-		if m, ok := ev.Msg.(*wire.Repl); ok && o.env.Fault(env.AckAnyInterval) && len(m.Entries) > 0 {
-			h := new(wire.LogEntry)
-			must.NoErr(wire.Unmarshal(m.Entries[len(m.Entries)-1].Rec, h), "entry")
-			o.eff.send(from, &wire.ReplAck{PG: id, Interval: m.Interval, Version: h.Version})
-			return
-		}
-		if fromPrimary(ev.Msg) {
-			o.eff.send(from, &wire.ReplNack{PG: id, Interval: p.set.Interval, Epoch: o.env.Map.Epoch})
-		}
+		o.rules.outdatedMsg(p, from, ev.Msg)
 		return
 	}
 	p.peerMsg(from, ev)

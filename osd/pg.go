@@ -97,6 +97,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.receiver = replication.NewReplica(e, replication.ReplicaDeps{Set: set, Log: log, Objects: objects,
 		Space: p.claim, Fullness: o.space.Fullness, Reconciler: p.reconciler, Learner: p.learner,
 		GrantLease: p.leases.Grant, Wake: p.touch})
+	p.seedBugs()
 	return p
 }
 

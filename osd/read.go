@@ -1,7 +1,6 @@
 package osd
 
 import (
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -9,7 +8,7 @@ import (
 // read answers a read on the primary (§5). It returns false if the operation must wait.
 func (p *pg) read(q *op) bool {
 	o := p.o
-	if p.busy(q.msg.Object) && !o.env.Fault(env.ReadUncommitted) {
+	if o.rules.readWaits(p, q.msg.Object) {
 		q.why = whyWrite
 		return false
 	}
@@ -46,7 +45,7 @@ func (p *pg) read(q *op) bool {
 // is in its newest committed state.
 func (p *pg) readHere(q *op) bool {
 	e, name := &p.o.env, q.msg.Object
-	if !p.leases.MayRead(q.msg.Epoch) || p.log.Mentions(name, p.log.Committed()) && !e.Fault(env.MemberUncommitted) {
+	if !p.leases.MayRead(q.msg.Epoch) || p.o.rules.memberRefuses(p, name) {
 		p.wantRead()
 		return false
 	}

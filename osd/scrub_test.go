@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -319,7 +318,7 @@ func TestScrubLeavesWhatChanges(t *testing.T) {
 func TestAScrubsCopyDoesNotUndoALaterWrite(t *testing.T) {
 	for _, f := range []Fault{0, FaultMendStale} {
 		w := newTrio(t)
-		w.osds[1].env.Faults = env.Fault(f)
+		w.osds[1].seedBugs(f)
 		w.put("o", "old")
 		w.stores[1].Spoil(testPG, "o")
 		var late *Send

@@ -6,8 +6,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
-	"github.com/capstan-fs/capstan/osd/internal/env"
-	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -87,23 +85,29 @@ func (p *pg) split(n uint32) bool {
 		}
 		return true
 	}
-	pieces := o.env.Fault(env.SplitNotAtomic)
-	if p.numStored && !pieces {
+	return o.rules.divide(p, d)
+}
+
+// divideAtomically has the store divide p in one transaction.
+func (p *pg) divideAtomically(d *Split) bool {
+	if o := p.o; p.numStored {
 		if err := o.store.Split(d); err != nil {
 			o.cfg.Stored(p.id, 0, err)
 			return false
 		}
 	}
+	p.divideInMemory(d)
+	return true
+}
+
+func (p *pg) divideInMemory(d *Split) {
+	o := p.o
 	o.env.Stats.Splits++
 	for _, id := range d.Into {
 		must.Holdf(o.pgs[id] == nil, "osd.%d: pg %v divides, and pg %v is there already", o.cfg.ID, p.id, id)
 		o.get(id).bornOf(p, d.Of)
 	}
 	p.disown(d.Of)
-	if p.numStored && pieces {
-		p.splitInPieces(d)
-	}
-	return true
 }
 
 // bornOf makes c, in memory, the part of p that the store has made of it: p as it was, of which
@@ -127,26 +131,5 @@ func (p *pg) disown(of func(string) wire.PGID) {
 		if of(e.Object) != p.id {
 			e.Waiters = nil
 		}
-	}
-}
-
-// splitInPieces is what FaultSplitNotAtomic does: a transaction for each part.
-func (p *pg) splitInPieces(d *Split) {
-	st, log := p.o.store, p.o.store.Log(p.id)
-	ts := map[wire.PGID]*pglog.Txn{p.id: {Meta: d.Meta}}
-	for _, id := range d.Into {
-		ts[id] = &pglog.Txn{ResetLog: true, Trim: log.Tail, Append: p.log.Entries(), Committed: log.Committed, Meta: append(st.Meta(p.id, ""), d.Meta...)}
-	}
-	for _, ov := range st.ListObjects(p.id, "", 1<<20) {
-		if to := d.Of(ov.Name); to != p.id {
-			c := p.objects.Read(object.Want{Name: ov.Name})
-			must.NoErr(c.Err, "%v: %q", p, ov.Name)
-			ts[to].Objs = append(ts[to].Objs, object.Install(&c.ObjCopy))
-			ts[p.id].Objs = append(ts[p.id].Objs, object.Change{Name: ov.Name, Remove: true})
-		}
-	}
-	p.log.Submit(ts[p.id])
-	for _, id := range d.Into {
-		p.o.pgs[id].log.Submit(ts[id])
 	}
 }

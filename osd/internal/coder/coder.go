@@ -41,7 +41,8 @@ type Deps struct {
 // Coder serves one PG. It does nothing unless this OSD is the active primary.
 type Coder struct {
 	Deps
-	env *env.Env
+	rules rules
+	env   *env.Env
 
 	exchanges []*exchange
 	dropped   []droppedShard
@@ -79,7 +80,11 @@ type basis struct {
 }
 
 // New returns the coder of a PG.
-func New(e *env.Env, d Deps) *Coder { return &Coder{Deps: d, env: e} }
+func New(e *env.Env, d Deps) *Coder {
+	c := &Coder{Deps: d, env: e}
+	c.rules = newRules(c)
+	return c
+}
 
 // NewInterval is called after the set has adopted one, and the PG's jobs were cancelled.
 func (c *Coder) NewInterval() {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
@@ -42,10 +41,10 @@ func (c *Coder) gatherData(t *task, m *blockmap.Map, then func([]object.Piece)) 
 	})
 }
 
-// unchanged reports whether an object is as it was. Within an interval, versions only rise.
+// unchanged reports whether an object still exists, and is as it was.
 func (c *Coder) unchanged(name string, was object.Stat) bool {
 	st, exists := c.Objects.Stat(name)
-	return exists && (st.Version == was.Version || c.env.Fault(env.EncodeStale))
+	return exists && c.rules.sameVersion(st, was)
 }
 
 // encode makes a new generation of an object's local and coded blocks.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -122,14 +121,10 @@ func (w *DirectWrite) poll() {
 		}
 		holders[k.to.ID] = h
 	}
-	needed := w.acked // EC2
-	if e.Fault(env.DirectWithoutParity) {
-		needed = needed[:w.m.K]
-	}
 	switch {
 	case failed:
 		w.Cancel()
-	case slices.Contains(needed, false):
+	case slices.Contains(w.c.rules.awaited(w), false):
 		return
 	default:
 		w.x.close()
@@ -176,8 +171,3 @@ func (w *DirectWrite) end() {
 
 // DirectWrites counts those that have not ended.
 func (c *Coder) DirectWrites() int { return len(c.direct) }
-
-// placesDirectly reports whether a direct write may yet log a map with this shard (EC4).
-func (c *Coder) placesDirectly(id wire.Version) bool {
-	return slices.ContainsFunc(c.direct, func(w *DirectWrite) bool { return w.m.Names(id) }) && !c.env.Fault(env.SweepDirect)
-}

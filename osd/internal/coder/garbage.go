@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -31,7 +30,7 @@ func (c *Coder) noteDropped(name string, before, after *blockmap.Map) {
 
 func (c *Coder) deleteDropped() {
 	var garbage []placedShard
-	for len(c.dropped) > 0 && (!c.Log.Committed().Less(c.dropped[0].by) || c.env.Fault(env.DeleteUncommitted)) {
+	for len(c.dropped) > 0 && c.rules.mayDelete(c.dropped[0].by) {
 		garbage, c.dropped = append(garbage, c.dropped[0].placedShard), c.dropped[1:]
 	}
 	c.delete(garbage)
@@ -61,8 +60,8 @@ func (c *Coder) OnQuery(from wire.OSDID, m *wire.ShardQuery) {
 	}
 	var garbage []wire.ShardRef
 	for _, ref := range m.Shards {
-		placing := c.task != nil && c.task.name == ref.Object && !c.env.Fault(env.SweepInFlight)
-		if ref.ID.Interval > c.Set.Interval || placing || c.placesDirectly(ref.ID) || c.Busy(ref.Object) || !c.owns(ref.Object) {
+		placing := c.rules.placing(ref.Object) || c.rules.placesDirectly(ref.ID)
+		if ref.ID.Interval > c.Set.Interval || placing || c.Busy(ref.Object) || !c.owns(ref.Object) {
 			continue
 		}
 		if blocks, err := c.Objects.BlockMap(ref.Object); err == nil && !blocks.Names(ref.ID) {

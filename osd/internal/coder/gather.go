@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
@@ -148,7 +147,7 @@ func (g *gather) allWanted(worst sourceState) bool {
 }
 
 func (g *gather) enough(worst sourceState) bool {
-	return g.allWanted(worst) || g.count(worst) >= g.m.K && !g.c.env.Fault(env.NoDecoding)
+	return g.allWanted(worst) || g.c.rules.decodes(g.count(worst), g.m.K)
 }
 
 func (g *gather) poll() {

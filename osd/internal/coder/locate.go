@@ -3,8 +3,6 @@ package coder
 import (
 	"slices"
 
-	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,9 +15,7 @@ func (c *Coder) Locate(name string, off, n uint64) (ranges []wire.ShardRange) {
 		return nil
 	}
 	shards, left := m.Shards, min(n, s.Size-off)
-	if c.env.Fault(env.LocateOverwritten) {
-		m = blockmap.New(m.Generation, m.Code(), m.Size, []wire.Extent{{Len: m.Size}})
-	}
+	m = c.rules.coded(m)
 	for from, to := range m.Runs(off, off+left) {
 		shard := shards[from/m.ShardBytes()]
 		if !c.env.Map.IsUp(shard.Holder) || slices.Contains(c.damagedIDs(name), shard.ID) {

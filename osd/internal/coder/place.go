@@ -1,11 +1,9 @@
 package coder
 
 import (
-	"hash/crc32"
 	"slices"
 
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -75,10 +73,8 @@ func (c *Coder) move(t *task, m *blockmap.Map) {
 		var data [][]byte
 		for _, p := range plan {
 			s := &next[p.index]
-			if s.Holder, s.ID = p.to, c.newID(); c.env.Fault(env.RebuildOtherBytes) {
-				all[p.index] = make([]byte, g.n)
-				s.CRC = crc32.Checksum(all[p.index], castagnoli)
-			}
+			s.Holder, s.ID = p.to, c.newID()
+			all[p.index] = c.rules.rebuilt(s, all[p.index], g.n)
 			moved, data = append(moved, *s), append(data, all[p.index])
 		}
 		c.put(t, moved, data, all, func() bool {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/erasure"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -131,7 +130,7 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 			misplaced = append(misplaced, i)
 		}
 	}
-	if up < code.K || c.env.Fault(env.NoRebuild) {
+	if !c.rules.mayRebuild(up, code.K) {
 		return nil
 	}
 	free = slices.DeleteFunc(free, func(id wire.OSDID) bool { return !c.env.Map.OSDs[id].Up })
@@ -139,10 +138,7 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 		dead = append(dead, misplaced...)
 	}
 	for n, i := range dead[:min(len(dead), len(free))] {
-		if c.env.Fault(env.MoveToAnyHolder) {
-			free[n] = c.wanted[0]
-		}
-		plan = append(plan, transfer{i, c.member(free[n])})
+		plan = append(plan, transfer{i, c.member(c.rules.newHolder(free, n))})
 	}
 	return plan
 }

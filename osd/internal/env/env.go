@@ -21,7 +21,8 @@ type Env struct {
 	BootLease int64
 	LogKeep   int
 	OmapPart  int
-	Faults    Fault
+	// IsSelf reports whether a member is this OSD's store (R1).
+	IsSelf func(clustermap.Member) bool
 
 	Stats Stats
 	Out   Output
@@ -35,14 +36,6 @@ type Output interface {
 	SendSummed(to wire.OSDID, m wire.Message, crc uint32, data ...[]byte)
 	// Free returns a buffer that nothing refers to any more.
 	Free(b []byte)
-}
-
-// Fault reports whether a test has switched a rule off.
-func (e *Env) Fault(f Fault) bool { return e.Faults&f != 0 }
-
-// IsSelf reports whether m names this OSD's store (R1).
-func (e *Env) IsSelf(m clustermap.Member) bool {
-	return m.ID == e.ID && (m.UUID == e.UUID || e.Fault(UUIDIgnored))
 }
 
 // Stats has the fields of osd.Stats, which documents them.

@@ -3,6 +3,9 @@ package env
 // Fault is a set of seeded faults.
 type Fault uint64
 
+// Has reports whether a test has switched a rule off.
+func (set Fault) Has(f Fault) bool { return set&f != 0 }
+
 // The faults of osd.Fault, which documents them, in the same order.
 const (
 	AckAnyInterval Fault = 1 << iota

@@ -7,8 +7,6 @@
 package lease
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
@@ -17,8 +15,9 @@ import (
 
 // Leases is the lease state of one PG on one OSD.
 type Leases struct {
-	env *env.Env
-	set *acting.Set
+	env   *env.Env
+	set   *acting.Set
+	rules rules
 
 	granted granted   // to primaries
 	read    readLease // as a member
@@ -37,7 +36,9 @@ type held struct {
 
 // New returns the leases of a PG.
 func New(e *env.Env, set *acting.Set) *Leases {
-	return &Leases{env: e, set: set, granted: granted{earlier: e.BootLease}}
+	l := &Leases{env: e, set: set, granted: granted{earlier: e.BootLease}}
+	l.rules = newRules(l)
+	return l
 }
 
 // NewInterval is called after the set has adopted one. Old is the in-sync set before.
@@ -49,15 +50,7 @@ func (l *Leases) NewInterval(old []clustermap.Member) {
 
 // Inherit takes the promises of the PG that this one was split from. A member that is dropped next
 // may not know of the split, and may still answer reads for this PG's objects.
-func (l *Leases) Inherit(parent *Leases) {
-	l.granted = parent.granted
-	if l.env.Fault(env.SplitNoLease) {
-		l.granted = granted{}
-	}
-	if !l.env.Fault(env.SplitNoLent) {
-		l.lent = slices.Clone(parent.lent)
-	}
-}
+func (l *Leases) Inherit(parent *Leases) { l.rules.inherit(parent) }
 
 // Span is how long the granter must assume that a lease lasts. Clock rates differ by under 1 %.
 func Span(ns int64) int64 { return ns + ns/64 }
@@ -90,7 +83,7 @@ func (l *Leases) Release(from wire.Instance, m *wire.LeaseReleased) bool {
 // Valid reports whether the primary may answer reads now (R5).
 func (l *Leases) Valid() bool {
 	for _, q := range l.set.Peers {
-		if l.set.Counts(q) && l.Until(q) <= l.env.Now && (q.Index == 0 || !l.env.Fault(env.OneLease)) {
+		if l.rules.needed(q) && l.Until(q) <= l.env.Now {
 			return false
 		}
 	}
@@ -133,7 +126,7 @@ func (l *Leases) CoverPending() bool {
 	if l.BlocksCommit() {
 		return false // the learner may not know the dropped member
 	}
-	if l.held[s.Pending.Index].sentAt >= s.PendingAt || len(l.running()) == 0 || l.env.Fault(env.LendPending) {
+	if l.rules.pendingCovers() {
 		return true
 	}
 	l.env.Out.Send(s.Pending.ID, &wire.LeaseReq{Epoch: l.env.Map.Epoch, Sent: l.env.Now,

@@ -5,7 +5,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -37,8 +36,7 @@ type lent struct {
 // renewed for a while.
 func (l *Leases) MayRead(barrier wire.Epoch) bool {
 	l.read.usedAt = l.env.Now
-	return (l.HoldsRead() || l.env.Fault(env.MemberNoLease)) &&
-		(barrier <= l.read.epoch || l.env.Fault(env.MemberNoBarrier))
+	return l.rules.readRuns() && l.rules.readCovers(barrier)
 }
 
 // HoldsRead reports whether this member has a read lease.
@@ -71,7 +69,7 @@ func (l *Leases) Lend(to *acting.Peer) (ns int64) {
 	l.Use()
 	ns = l.env.LeaseNs
 	for _, q := range l.set.Peers {
-		if l.set.Counts(q) && !l.env.Fault(env.LendFreely) {
+		if l.rules.limitsLending(q) {
 			ns = min(ns, l.Until(q)-l.env.Now)
 		}
 	}
@@ -104,9 +102,10 @@ func (l *Leases) AnyLent() bool { return len(l.lent) > 0 }
 // BlocksCommit reports whether a dropped member may still answer reads. Current members gave up
 // their earlier read leases when they adopted the interval.
 func (l *Leases) BlocksCommit() bool {
-	if len(l.lent) == 0 || l.env.Fault(env.NoDropWait) {
-		return false
-	}
+	return len(l.lent) > 0 && l.rules.blocksCommit()
+}
+
+func (l *Leases) droppedMayRead() bool {
 	return slices.ContainsFunc(l.running(), func(x lent) bool {
 		return !slices.Contains(l.set.InSync, x.member) && !l.env.Map.Ended(x.member)
 	})

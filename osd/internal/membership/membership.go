@@ -26,6 +26,10 @@ type Leases interface {
 
 // Manager proposes changes for one PG.
 type Manager struct {
+	// A seeded bug replaces these.
+	mayAdd func() bool // only a primary that has waited its lease out adds anybody (R7)
+	add    func(*acting.Peer)
+
 	env    *env.Env
 	set    *acting.Set
 	log    Log
@@ -35,7 +39,10 @@ type Manager struct {
 
 // New returns the manager of a PG.
 func New(e *env.Env, set *acting.Set, log Log, leases Leases) *Manager {
-	return &Manager{env: e, set: set, log: log, leases: leases}
+	m := &Manager{env: e, set: set, log: log, leases: leases}
+	m.mayAdd = func() bool { return set.Active }
+	m.add = m.makePending
+	return m
 }
 
 // SetUp records where the newest map wants the replicas.
@@ -76,8 +83,6 @@ func (m *Manager) DropUnleased(since int64) {
 		}
 	}
 }
-
-func (m *Manager) mayAdd() bool { return m.set.Active || m.env.Fault(env.AddBeforeActive) }
 
 // Converge proposes the next step towards the up set.
 func (m *Manager) Converge() {
@@ -137,13 +142,11 @@ func (m *Manager) ConsiderAdding(q *acting.Peer) {
 	if !q.Learner || !q.Copied || q.Acked != m.log.Last() || s.Pending != nil || !m.mayAdd() {
 		return
 	}
-	if m.env.Fault(env.NoPending) {
-		if s.SinceProposal() > 3e8 {
-			s.ProposeAdd(q)
-		}
-		return
-	}
-	s.Pending, s.PendingAt, q.ProgressAt = q, m.env.Now, m.env.Now
+	m.add(q)
+}
+
+func (m *Manager) makePending(q *acting.Peer) {
+	m.set.Pending, m.set.PendingAt, q.ProgressAt = q, m.env.Now, m.env.Now
 	m.ProposePending()
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -239,11 +238,8 @@ func (v *View) Adapt(changes []layers.Change) []layers.Change {
 func (v *View) adapt(c layers.Change, old *blockmap.Map) ([]wire.ObjOp, *blockmap.Map) {
 	var damaged []wire.ObjOp
 	muts, next := old.Apply(c.Muts, func(off, end uint64) []byte {
-		if v.Objects.env.Fault(env.PartialBlockUnread) {
-			return make([]byte, end-off)
-		}
 		earlier := v.Err
-		data, err := v.bytes(c.Name, old, off, end) // the error is in v.Err too
+		data, err := v.Objects.rules.blockRest(v, c.Name, old, off, end) // the error is in v.Err too
 		if err != nil && OnlyShortens(c.Muts) {
 			v.Err = earlier
 			damaged = append(damaged, wire.ObjOp{Kind: wire.ObjDamage, Off: off, Len: c.Muts[0].Off - off})

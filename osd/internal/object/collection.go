@@ -63,6 +63,7 @@ const (
 // the core, except for Exec and those that take a callback.
 type Collection struct {
 	env         *env.Env
+	rules       *rules
 	store       Store
 	disk        *sched.Lane
 	holds       *Holds
@@ -75,7 +76,7 @@ type Collection struct {
 // yields the objects that have uncommitted log entries, in any order.
 func NewCollection(e *env.Env, store Store, disk *sched.Lane, holds *Holds, pg wire.PGID,
 	buffer func(int) []byte, uncommitted iter.Seq[string]) *Collection {
-	return &Collection{env: e, store: store, disk: disk, holds: holds, pg: pg, buffer: buffer, uncommitted: uncommitted}
+	return &Collection{env: e, rules: newRules(), store: store, disk: disk, holds: holds, pg: pg, buffer: buffer, uncommitted: uncommitted}
 }
 
 // Stat describes an object, and reports whether it exists.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -37,9 +36,7 @@ func (c *Collection) copyUpTo(name, after string, limit uint64) (cp wire.ObjCopy
 		var bad BadKey
 		switch {
 		case errors.As(err, &bad):
-			if !c.env.Fault(env.OmapForgotten) {
-				cp.BadKeys = append(cp.BadKeys, string(bad))
-			}
+			c.rules.noteBadKey(&cp, string(bad))
 			after, more = string(bad), true
 			continue
 		case err != nil:

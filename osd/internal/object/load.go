@@ -4,7 +4,6 @@ import (
 	"errors"
 	"hash/crc32"
 
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -96,7 +95,7 @@ func (c *Collection) refresh(wants []Want, got []Loaded, reads int, then func([]
 func (c *Collection) stale(got []Loaded) (stale []int) {
 	for i := range got {
 		st, exists := c.Stat(got[i].Name)
-		if (exists == got[i].Absent || st.Version != got[i].Version) && !c.env.Fault(env.StaleCopy) {
+		if c.rules.outdated(st, exists, &got[i]) {
 			stale = append(stale, i)
 		}
 	}

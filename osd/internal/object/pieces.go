@@ -3,7 +3,6 @@ package object
 import (
 	"errors"
 
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -76,7 +75,7 @@ func HasPieces(cp *wire.ObjCopy) bool { return len(cp.Extents)+len(cp.Omap) > 0 
 // are none, they belong to another version, or they would build on damaged bytes.
 func (c *Collection) Patch(cp *wire.ObjCopy) (Change, bool) {
 	st, ok := c.Stat(cp.Name)
-	if !ok || cp.Absent || !HasPieces(cp) || st.Version != cp.Version && !c.env.Fault(env.HealStale) {
+	if !ok || cp.Absent || !HasPieces(cp) || !c.rules.fitsVersion(st, cp) {
 		return Change{}, false
 	}
 	t := InstallPart(cp)

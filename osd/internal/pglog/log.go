@@ -46,6 +46,8 @@ type Log struct {
 	env   *env.Env
 	pg    wire.PGID
 	write func(t *Txn, seq uint64)
+	// inheritDedup copies the tables of a split's parent. A seeded bug replaces it.
+	inheritDedup func(parent *Log)
 
 	entries                        []*Entry
 	tail, last, durable, committed wire.Version
@@ -61,7 +63,9 @@ type Log struct {
 
 // New returns an empty log. Write hands a transaction to the store, which answers with Stored.
 func New(e *env.Env, pg wire.PGID, write func(t *Txn, seq uint64)) *Log {
-	return &Log{env: e, pg: pg, write: write, dedup: newTable(), base: newTable(), hourAt: e.Now}
+	l := &Log{env: e, pg: pg, write: write, dedup: newTable(), base: newTable(), hourAt: e.Now}
+	l.inheritDedup = func(parent *Log) { l.base, l.dedup = parent.base.clone(), parent.dedup.clone() }
+	return l
 }
 
 // Load takes the state that the store has. Meta reads the PG's named values by prefix.
@@ -89,9 +93,7 @@ func (l *Log) Inherit(parent *Log) {
 		x.Waiters = slices.Clone(e.Waiters)
 		l.entries = append(l.entries, &x)
 	}
-	if !l.env.Fault(env.SplitNoDedup) {
-		l.base, l.dedup = parent.base.clone(), parent.dedup.clone()
-	}
+	l.inheritDedup(parent)
 	l.staleKeys = slices.Clone(parent.staleKeys)
 }
 

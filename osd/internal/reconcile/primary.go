@@ -34,6 +34,10 @@ type Copier interface {
 
 // Primary reconciles the members of one PG.
 type Primary struct {
+	// A seeded bug replaces these.
+	sameLog func(last wire.Version) bool // a member's log ends where the primary's does
+	counts  func(*acting.Peer) bool      // a peer is a member, or is about to become one
+
 	env     *env.Env
 	set     *acting.Set
 	log     *pglog.Log
@@ -48,7 +52,9 @@ type peerState struct {
 
 // NewPrimary returns the primary's side of a PG.
 func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log, objects Copier) *Primary {
-	return &Primary{env: e, set: set, log: log, objects: objects}
+	return &Primary{env: e, set: set, log: log, objects: objects,
+		sameLog: func(last wire.Version) bool { return last == log.Last() },
+		counts:  func(q *acting.Peer) bool { return !q.Learner || q == set.Pending }}
 }
 
 // Start asks all members for their state, in a new interval that this OSD leads.
@@ -84,7 +90,7 @@ func (p *Primary) Tick() {
 
 // Confirm takes a member's confirmation that its log ends at v, and reports whether it was new.
 func (p *Primary) Confirm(q *acting.Peer, v wire.Version) bool {
-	if q.Confirmed || v != p.log.Last() && !p.env.Fault(env.NoRecon) {
+	if q.Confirmed || !p.sameLog(v) {
 		return false
 	}
 	q.StartAt(v, p.env.Now)
@@ -109,10 +115,6 @@ func (p *Primary) OnState(from wire.OSDID, m *wire.ReconState) {
 	case !q.Learner:
 		p.reconcile(q, m)
 	}
-}
-
-func (p *Primary) counts(q *acting.Peer) bool {
-	return !q.Learner || q == p.set.Pending && !p.env.Fault(env.PendingLacks)
 }
 
 // load reads whole objects for a peer. It may read fewer if it meets an error or large omaps.

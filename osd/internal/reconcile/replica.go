@@ -32,6 +32,7 @@ type ReplicaDeps struct {
 // Replica is the side of a member. A learner that may count (R9) uses it for fixes.
 type Replica struct {
 	ReplicaDeps
+	rules      replicaRules
 	env        *env.Env
 	stage      *stage
 	reconciled bool // in this interval; a late ReconFix must not cut the log again
@@ -47,21 +48,34 @@ type fixRequest struct {
 }
 
 // NewReplica returns the replica's side of a PG.
-func NewReplica(e *env.Env, d ReplicaDeps) *Replica { return &Replica{ReplicaDeps: d, env: e} }
+func NewReplica(e *env.Env, d ReplicaDeps) *Replica {
+	return &Replica{ReplicaDeps: d, env: e, rules: replicaRules{
+		needsFix: func(last wire.Version) bool { return d.Log.Last() != last },
+		cut:      d.Log.Cut,
+	}}
+}
+
+// replicaRules are the parts of a replica's protocol that a seeded bug replaces.
+type replicaRules struct {
+	// needsFix reports whether the log differs from the primary's, which ends at last.
+	needsFix func(last wire.Version) bool
+	// cut begins the one transaction that replaces a divergent tail (R8).
+	cut func(common wire.Version) *pglog.Txn
+}
 
 // NewInterval is called after the set has adopted one.
-func (r *Replica) NewInterval() { *r = Replica{ReplicaDeps: r.ReplicaDeps, env: r.env} }
+func (r *Replica) NewInterval() { *r = Replica{ReplicaDeps: r.ReplicaDeps, rules: r.rules, env: r.env} }
 
 // OnRecon confirms a log with the primary's last version, which is equal to the primary's (R3).
 // Otherwise it sends the uncommitted entries.
 func (r *Replica) OnRecon(m *wire.Recon) {
-	switch same := r.Log.Last() == m.Last; {
+	switch {
 	case r.reconciled && !r.confirm:
-		if same { // the confirmation was lost
+		if r.Log.Last() == m.Last { // the confirmation was lost
 			r.confirm = true
 			r.Wake()
 		}
-	case same || r.env.Fault(env.NoRecon):
+	case !r.rules.needsFix(m.Last):
 		r.finish()
 	default:
 		s := &wire.ReconState{PG: r.Set.PG, Interval: r.Set.Interval, Committed: r.Log.Committed()}
@@ -138,11 +152,7 @@ func (r *Replica) install(s *stage) {
 		}
 		entries, prev = append(entries, e), e.Version
 	}
-	t := r.Log.Cut(s.common)
-	if r.env.Fault(env.CutNotAtomic) {
-		r.Log.Submit(t)
-		t = &pglog.Txn{}
-	}
+	t := r.rules.cut(s.common)
 	for _, e := range entries {
 		r.Log.Append(t, e)
 	}

@@ -65,6 +65,7 @@ type LearnerDeps struct {
 // Learner is the receiving side of one PG.
 type Learner struct {
 	LearnerDeps
+	rules learnerRules
 	env   *env.Env
 	state state  // as last submitted
 	nonce uint64 // of the newest request
@@ -91,7 +92,11 @@ type progress struct {
 }
 
 // NewLearner returns the receiving side of a PG.
-func NewLearner(e *env.Env, d LearnerDeps) *Learner { return &Learner{LearnerDeps: d, env: e} }
+func NewLearner(e *env.Env, d LearnerDeps) *Learner {
+	l := &Learner{LearnerDeps: d, env: e}
+	l.rules = newLearnerRules(l)
+	return l
+}
 
 // Started reports whether the primary has said where the log continues.
 func (l *Learner) Started() bool { return l.started }
@@ -140,15 +145,13 @@ func (l *Learner) askToStart() {
 	l.nonce++
 	l.askedAt = l.env.Now
 	m := &wire.LearnReq{PG: s.PG, Interval: s.Interval, Epoch: l.env.Map.Epoch, Nonce: l.nonce,
-		Complete: l.MayCount(), Last: l.Log.Last(), Sound: l.mayUseLog()}
+		Complete: l.MayCount(), Last: l.Log.Last(), Sound: l.rules.mayUseLog()}
 	if m.Sound {
 		m.Committed = l.Log.Committed()
 		m.Versions, m.Objects = l.Log.Summary()
 	}
 	l.env.Out.Send(s.Primary, m)
 }
-
-func (l *Learner) mayUseLog() bool { return l.Whole() || l.env.Fault(env.LogOfUnfilled) }
 
 // OnStart begins where the primary says.
 func (l *Learner) OnStart(m *wire.LearnStart) {
@@ -166,12 +169,12 @@ func (l *Learner) OnStart(m *wire.LearnStart) {
 }
 
 func (l *Learner) startByLog(common wire.Version) {
-	if !l.mayUseLog() || !l.Log.Has(common) || common.Less(l.Log.Committed()) {
+	if !l.rules.mayUseLog() || !l.Log.Has(common) || common.Less(l.Log.Committed()) {
 		return
 	}
 	l.missing, l.listed = map[string]wire.Version{}, true
 	for _, e := range l.Log.After(common) {
-		if e.Changes() && !l.env.Fault(env.LogNoCut) {
+		if l.rules.diverges(e) {
 			l.missing[e.Object] = common
 		}
 	}
@@ -315,7 +318,7 @@ func (l *Learner) copiedAt(v wire.Version) {
 func (l *Learner) Settle() {
 	switch {
 	case l.Set.Role != acting.Learner || !l.started || !l.listed || len(l.missing) > 0 || l.complete:
-	case !l.Log.Idle() || l.Log.Last().Less(l.newest) && !l.env.Fault(env.FilledAhead):
+	case !l.Log.Idle() || l.rules.behindCopies():
 	case !l.MayCount():
 		l.Log.SubmitMeta(l.enter(phaseFilled))
 	case l.env.Now >= l.env.BootLease: // as a new primary it would make the PG wait for that lease

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
@@ -61,10 +60,7 @@ func (l *Learner) installPart(m *wire.CopyObj) {
 
 // applyToPartial applies an entry to the partial object. If it cannot, the copy begins again.
 func (l *Learner) applyToPartial(e *pglog.Entry, t *pglog.Txn) {
-	c := e.Change()
-	if l.env.Fault(env.PartsAside) {
-		c.Muts = nil
-	}
+	c := l.rules.partialChange(e)
 	if e.NoMuts || c.Remove || !l.canApply(&c) {
 		l.partial = nil
 		l.markMissing(e, t)
@@ -83,7 +79,7 @@ func (l *Learner) nextPart() bool {
 	case !x.all:
 		l.awaited = []string{x.name}
 		l.env.Out.Send(s.Primary, &wire.CopyGet{PG: s.PG, Interval: s.Interval, Names: []string{x.name}, After: x.after})
-	case !l.Log.Last().Less(x.upto) || l.env.Fault(env.PartsEarly):
+	case !l.rules.behindPartial():
 		l.partial = nil
 		delete(l.missing, x.name)
 		l.Log.SubmitChange(object.Change{Name: x.name, Version: x.version})

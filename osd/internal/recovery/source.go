@@ -33,6 +33,10 @@ type SourceDeps struct {
 // Source is the primary's side of one PG.
 type Source struct {
 	SourceDeps
+	// A seeded bug replaces these.
+	mayFill  func() bool            // only a primary that has waited its lease out fills a learner (R7)
+	addDedup func(*wire.LearnStart) // a copy begins with the committed dedup table
+
 	env     *env.Env
 	targets []*target // by peer
 }
@@ -56,7 +60,11 @@ type sentCopy struct {
 }
 
 // NewSource returns the primary's side of a PG.
-func NewSource(e *env.Env, d SourceDeps) *Source { return &Source{SourceDeps: d, env: e} }
+func NewSource(e *env.Env, d SourceDeps) *Source {
+	return &Source{SourceDeps: d, env: e,
+		mayFill:  func() bool { return d.Set.Active },
+		addDedup: func(m *wire.LearnStart) { m.Dedup = d.Log.CommittedDedup() }}
+}
 
 // NewInterval is called after the set has adopted one.
 func (s *Source) NewInterval() {
@@ -78,7 +86,7 @@ func (s *Source) started(id wire.OSDID) *target {
 // committed version: no earlier entry is ever cut, and the later ones are replicated.
 func (s *Source) OnLearnReq(from wire.Instance, m *wire.LearnReq) bool {
 	q := s.Set.Peer(wire.OSDID(from.Num))
-	if q == nil || !q.Learner || !s.Set.Active && !s.env.Fault(env.AddBeforeActive) {
+	if q == nil || !q.Learner || !s.mayFill() {
 		return false
 	}
 	t := s.targets[q.Index]
@@ -96,9 +104,7 @@ func (s *Source) OnLearnReq(from wire.Instance, m *wire.LearnReq) bool {
 		s.env.Stats.ByLog++
 	default:
 		r.From = s.Log.Committed()
-		if !s.env.Fault(env.NoDedupCopy) {
-			r.Dedup = s.Log.CommittedDedup()
-		}
+		s.addDedup(r)
 	}
 	s.Restarted(q)
 	q.StartAt(r.From, s.env.Now)

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/capstan-fs/capstan/osd/internal/acting"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
@@ -63,11 +62,14 @@ func (r *Repairer) SendCopy(class sched.Class, to wire.OSDID, name string, lacks
 	})
 }
 
+func (r *Repairer) mayBeWrittenSince(m *wire.ObjMend) bool {
+	return m.At.Less(r.Log.Tail()) || r.Log.Mentions(m.Object.Name, m.At)
+}
+
 // OnMend installs the primary's copy or pieces, unless the object may have been written since.
 func (r *Repairer) OnMend(m *wire.ObjMend, data []byte) {
 	c := &m.Object
-	stale := m.At.Less(r.Log.Tail()) || r.Log.Mentions(c.Name, m.At)
-	if r.Set.Role != acting.Member || uint64(len(data)) != c.DataLen() || stale && !r.env.Fault(env.MendStale) {
+	if r.Set.Role != acting.Member || uint64(len(data)) != c.DataLen() || r.mendOutdated(m) {
 		return
 	}
 	c.Data = data

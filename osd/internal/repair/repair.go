@@ -51,6 +51,10 @@ type Repairer struct {
 	Deps
 	env *env.Env
 
+	// A seeded bug replaces these.
+	mendOutdated func(*wire.ObjMend) bool
+	copyFits     func(bad bool, c *wire.ObjCopy, local object.Stat) bool
+
 	// On the primary.
 	repairs   map[string]*attempt
 	unfound   map[string]int64 // when the last attempt failed
@@ -71,8 +75,15 @@ type attempt struct {
 
 // New returns the repairer of a PG.
 func New(e *env.Env, d Deps) *Repairer {
-	return &Repairer{Deps: d, env: e, repairs: map[string]*attempt{}, unfound: map[string]int64{},
+	r := &Repairer{Deps: d, env: e, repairs: map[string]*attempt{}, unfound: map[string]int64{},
 		undecided: map[string]bool{}, reported: map[string]int64{}}
+	r.mendOutdated, r.copyFits = r.mayBeWrittenSince, isGoodCopy
+	return r
+}
+
+// isGoodCopy reports whether a replica's copy may replace the local object.
+func isGoodCopy(bad bool, c *wire.ObjCopy, local object.Stat) bool {
+	return !bad && !c.Absent && c.Version == local.Version
 }
 
 // NewInterval is called after the set has adopted one.
@@ -252,7 +263,7 @@ func (r *Repairer) OnFetched(m *wire.ObjFetched, data []byte) {
 		} else {
 			r.askNext(c.Name, a)
 		}
-	case (m.Bad || c.Absent || c.Version != st.Version) && !r.env.Fault(env.HealStale):
+	case !r.copyFits(m.Bad, c, st):
 		r.askNext(c.Name, a)
 	case !r.TakeSpace(object.CopyGrowth(c)):
 		r.GiveUp(c.Name)

@@ -23,6 +23,9 @@ const (
 
 // Primary sends entries and counts acknowledgements.
 type Primary struct {
+	// awaits reports whether a commit needs a peer's acknowledgement (R4). A seeded bug replaces it.
+	awaits func(*acting.Peer) bool
+
 	env   *env.Env
 	set   *acting.Set
 	log   *pglog.Log
@@ -36,7 +39,7 @@ type flow struct {
 
 // NewPrimary returns the sending side of a PG.
 func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log) *Primary {
-	return &Primary{env: e, set: set, log: log}
+	return &Primary{env: e, set: set, log: log, awaits: set.Counts}
 }
 
 // NewInterval is called after the set has adopted one.
@@ -132,7 +135,7 @@ func (p *Primary) OnAck(q *acting.Peer, m *wire.ReplAck) (resend bool) {
 func (p *Primary) Commit() []*pglog.Entry {
 	v := p.log.Durable()
 	for _, q := range p.set.Peers {
-		if p.set.Counts(q) && q.Acked.Less(v) && !p.env.Fault(env.EarlyAck) {
+		if p.awaits(q) && q.Acked.Less(v) {
 			v = q.Acked
 		}
 	}

@@ -56,6 +56,9 @@ type ReplicaDeps struct {
 // Replica appends entries on a member or a learner, and acknowledges them.
 type Replica struct {
 	ReplicaDeps
+	// These report whether a change builds on damaged bytes. A seeded bug replaces one.
+	memberMeetsDamage, learnerMeetsDamage func(*object.Change) bool
+
 	env      *env.Env
 	ackDue   bool
 	leaseReq int64 // the send time of the newest lease request, which the next ack echoes
@@ -63,7 +66,9 @@ type Replica struct {
 }
 
 // NewReplica returns the receiving side of a PG.
-func NewReplica(e *env.Env, d ReplicaDeps) *Replica { return &Replica{ReplicaDeps: d, env: e} }
+func NewReplica(e *env.Env, d ReplicaDeps) *Replica {
+	return &Replica{ReplicaDeps: d, env: e, memberMeetsDamage: d.Objects.Damaged, learnerMeetsDamage: d.Objects.Damaged}
+}
 
 // NewInterval is called after the set has adopted one.
 func (r *Replica) NewInterval() { r.ackDue, r.leaseReq, r.gap = false, 0, false }
@@ -187,7 +192,7 @@ func (r *Replica) admitAsMember(e *pglog.Entry, t *pglog.Txn) bool {
 		return true
 	}
 	c := e.Change()
-	if r.Objects.Damaged(&c) && !r.env.Fault(env.AckDamaged) {
+	if r.memberMeetsDamage(&c) {
 		r.Reconciler.AskFix(e.LogEntry)
 		return false
 	}
@@ -206,7 +211,7 @@ func (r *Replica) admitAsLearner(e *pglog.Entry, t *pglog.Txn) bool {
 		return true
 	}
 	c := e.Change()
-	if !r.env.Fault(env.FilledLacks) && r.Objects.Damaged(&c) {
+	if r.learnerMeetsDamage(&c) {
 		r.Reconciler.AskFix(e.LogEntry)
 		return false
 	}

@@ -77,6 +77,9 @@ type Summary struct {
 // Scrubber scrubs one PG.
 type Scrubber struct {
 	Deps
+	// writtenInRun reports whether an object had an entry during this run. A seeded bug replaces it.
+	writtenInRun func(name string) bool
+
 	env    *env.Env
 	record record
 
@@ -117,7 +120,11 @@ type run struct {
 const maxWritten = 4096
 
 // New returns the scrubber of a PG.
-func New(e *env.Env, d Deps) *Scrubber { return &Scrubber{Deps: d, env: e} }
+func New(e *env.Env, d Deps) *Scrubber {
+	s := &Scrubber{Deps: d, env: e}
+	s.writtenInRun = func(name string) bool { return s.run.written[name] }
+	return s
+}
 
 // NewInterval ends a running scrub. Its jobs are cancelled.
 func (s *Scrubber) NewInterval() {
@@ -298,5 +305,5 @@ func (s *Scrubber) compare() {
 func (s *Scrubber) changed(name string) bool {
 	own, had := s.run.own[name]
 	st, has := s.Objects.Stat(name)
-	return s.run.written[name] && !s.env.Fault(env.ScrubWritten) || had != has || had && st.Version != own.Version
+	return s.writtenInRun(name) || had != has || had && st.Version != own.Version
 }

@@ -66,6 +66,10 @@ type Deps struct {
 // Holder serves the shards of one OSD.
 type Holder struct {
 	Deps
+	// A seeded bug replaces these.
+	ackPut   func(stored, ack func())
+	maySweep func() bool
+
 	env  *env.Env
 	lane *sched.Lane
 
@@ -88,6 +92,7 @@ type load struct{ requests, bytes uint64 }
 // New returns the holder of an OSD.
 func New(e *env.Env, d Deps) *Holder {
 	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}, readers: map[readKey][]func(Bytes){}}
+	h.ackPut, h.maySweep = h.ackWhenDurable, h.hasRoomToSweep
 	h.lane = d.Disk.NewShardLane(h.whenStored)
 	return h
 }
@@ -166,17 +171,21 @@ func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []ui
 		}
 		h.sweeper.add(m.Pool)
 		h.submit(m.Pool, []object.Change{{Name: name, Version: m.Shard.ID, Replace: true, Muts: steps}})
-		if h.env.Fault(env.ShardAckEarly) {
-			answer(wire.ShardOK, m.CRC, nil)
-			return
-		}
-		h.whenStored(func() {
+		stored := func() {
 			if m.ForClient {
 				h.Disk.ClientIO(sched.Commit, began)
 			}
 			h.env.Out.Free(data)
-			answer(wire.ShardOK, m.CRC, nil)
-		})
+		}
+		h.ackPut(stored, func() { answer(wire.ShardOK, m.CRC, nil) })
+	})
+}
+
+// ackWhenDurable calls stored and then ack, once the last transaction is durable (EC2).
+func (h *Holder) ackWhenDurable(stored, ack func()) {
+	h.whenStored(func() {
+		stored()
+		ack()
 	})
 }
 

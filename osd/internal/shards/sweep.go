@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -46,10 +45,12 @@ func (h *Holder) Gone() (n int) {
 	return n
 }
 
+func (h *Holder) hasRoomToSweep() bool { return h.background.requests < maxRequests/4 }
+
 // Tick continues the sweep.
 func (h *Holder) Tick() {
 	s := &h.sweeper
-	if len(s.pools) == 0 || s.reading || h.background.requests >= maxRequests/4 || h.env.Fault(env.NoShardSweep) {
+	if len(s.pools) == 0 || s.reading || !h.maySweep() {
 		return
 	}
 	if len(s.left) == 0 {

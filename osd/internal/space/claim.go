@@ -1,7 +1,6 @@
 package space
 
 import (
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -39,7 +38,7 @@ func (c *Claim) Fits(n uint64) bool {
 func (c *Claim) TakeCopy(cp *wire.ObjCopy, added uint64) bool {
 	t := c.t
 	total, used := t.Refresh()
-	if added > 0 && total > 0 && used+t.reserved.bytes+added > dataLimit(total) && !t.env.Fault(env.NoRoom) {
+	if added > 0 && total > 0 && t.exceeds(used+t.reserved.bytes+added, dataLimit(total)) {
 		c.short = object.CopyGrowth(cp)
 		return false
 	}

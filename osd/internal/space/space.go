@@ -46,6 +46,8 @@ type Store interface {
 type Tracker struct {
 	env   *env.Env
 	store Store
+	// exceeds reports whether bytes do not fit into the store's room. A seeded bug replaces it.
+	exceeds func(bytes, room uint64) bool
 
 	// As of the last Refresh, and corrected by what was submitted since.
 	total, used uint64
@@ -60,7 +62,8 @@ type Tracker struct {
 
 // New returns a tracker for store.
 func New(e *env.Env, store Store) *Tracker {
-	return &Tracker{env: e, store: store, peers: map[wire.OSDID]Fullness{}}
+	return &Tracker{env: e, store: store, peers: map[wire.OSDID]Fullness{},
+		exceeds: func(bytes, room uint64) bool { return bytes > room }}
 }
 
 // dataLimit is how far granted writes and copies may fill a store. The rest belongs to the ranks'
@@ -130,7 +133,7 @@ func (t *Tracker) Fits(n uint64) bool {
 	if n > t.room {
 		t.Refresh()
 	}
-	return n <= t.room || t.env.Fault(env.NoRoom)
+	return !t.exceeds(n, t.room)
 }
 
 // StaysBelowFull reports whether n more bytes would leave the reserves and all grants alone.
