@@ -40,7 +40,8 @@ func newModelFile(t *testing.T, size int, dirtyMax int64) *modelFile {
 }
 
 func (m *modelFile) must(err error) {
-	if m.t.Helper(); err != nil {
+	m.t.Helper()
+	if err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -57,7 +58,8 @@ func (m *modelFile) scan(k client.Caller, off, end, n int) {
 	m.t.Helper()
 	for buf := make([]byte, n); off < end; off += n {
 		got, err := m.c.ReadInto(&k, m.f, buf, uint64(off))
-		if m.must(err); !bytes.Equal(buf[:got], m.want[off:min(off+n, len(m.want))]) {
+		m.must(err)
+		if !bytes.Equal(buf[:got], m.want[off:min(off+n, len(m.want))]) {
 			m.t.Fatalf("%d bytes at %d differ", n, off)
 		}
 	}
@@ -68,7 +70,8 @@ func TestReadCacheSavesObjectReads(t *testing.T) {
 	m := newModelFile(t, size, 64<<20)
 	scan := func(what string, k client.Caller, least, most int) {
 		before := m.store.Ops
-		if m.scan(k, 0, size, 4096); m.store.Ops-before < least || m.store.Ops-before > most {
+		m.scan(k, 0, size, 4096)
+		if m.store.Ops-before < least || m.store.Ops-before > most {
 			t.Errorf("%s: %d object reads, want %d to %d", what, m.store.Ops-before, least, most)
 		}
 	}

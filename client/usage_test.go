@@ -33,7 +33,8 @@ func inUsageWorld(t *testing.T, test func(w usageWorld)) {
 }
 
 func (w usageWorld) must(err error) {
-	if w.t.Helper(); err != nil {
+	w.t.Helper()
+	if err != nil {
 		w.t.Fatal(err)
 	}
 }

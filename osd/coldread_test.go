@@ -137,7 +137,8 @@ var coldScenes = map[string]func(t *testing.T, w *trio){
 			w.osds[0].Step(done)
 			w.run(1)
 		}
-		if w.all("o", strings.Repeat("x", 1+writes)); writes != 3 {
+		w.all("o", strings.Repeat("x", 1+writes))
+		if writes != 3 {
 			t.Errorf("the object was read %d times", writes)
 		}
 	},

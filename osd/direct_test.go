@@ -64,7 +64,8 @@ func TestResendsAndLaterWritesWaitBehindADirectWrite(t *testing.T) {
 	w.tid--
 	w.sendWhole()
 	w.send(testPG, 1, "o", wire.ObjOp{Kind: wire.ObjWrite, Data: []byte("later")})
-	if w.run(5); len(w.replies) > 0 {
+	w.run(5)
+	if len(w.replies) > 0 {
 		t.Fatal("an answer comes before the last shard is durable")
 	}
 	w.stuck[2] = false
@@ -90,7 +91,8 @@ func TestADirectWriteFallsBackToReplicas(t *testing.T) {
 				t.Errorf("the object has %q, errno %d", got, errno)
 			}
 			next := w.sendWhole()
-			if w.run(1); w.replies[next].Msg == nil {
+			w.run(1)
+			if w.replies[next].Msg == nil {
 				t.Error("the next write waits for the same holder")
 			}
 			w.run(20)
@@ -114,7 +116,8 @@ func TestADirectWriteWaitsTenSecondsForABusyHolder(t *testing.T) {
 	w.oldest = w.sendWhole()
 	for second := range 10 {
 		w.sendWholeAs(fmt.Sprint(second))
-		if w.run(10); w.replies[w.oldest].Msg != nil {
+		w.run(10)
+		if w.replies[w.oldest].Msg != nil {
 			t.Fatalf("the write gave up in second %d", second)
 		}
 	}
@@ -163,7 +166,8 @@ func TestParityIsRecycledOnlyIfNoMessageCanReferToIt(t *testing.T) {
 			before := w.freed[0]
 			c.meanwhile(w)
 			w.stuck[2] = false
-			if w.run(2); (w.freed[0] > before) != c.recycled {
+			w.run(2)
+			if (w.freed[0] > before) != c.recycled {
 				t.Errorf("%d bytes were recycled", w.freed[0]-before)
 			}
 		})

@@ -16,7 +16,8 @@ func TestGrantsNeverExceedTheFreeSpace(t *testing.T) {
 	o, granted := w.osds[0], uint64(0)
 	for i := range uint64(200) {
 		g := o.Reserve(ConnID(10+i), clientNumber(10+i), &wire.SpaceRequest{Need: need, Want: total})
-		if granted += g.Bytes; g.Full {
+		granted += g.Bytes
+		if g.Full {
 			t.Fatal("an empty store is reported as full")
 		}
 	}

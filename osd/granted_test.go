@@ -41,7 +41,8 @@ var hasEnded = clustermap.BlockEntry{Clean: true}
 func TestOnlyAnEndedPrimaryLeavesNoLease(t *testing.T) {
 	for _, entry := range []clustermap.BlockEntry{hasEnded, {Reason: "fenced by an operator"}} {
 		o := heir()
-		if reconfigure(o, entry, 1, 1, 2, 3); leads(o) != entry.Clean {
+		reconfigure(o, entry, 1, 1, 2, 3)
+		if leads(o) != entry.Clean {
 			t.Errorf("%+v: active is %v", entry, !entry.Clean)
 		}
 	}
@@ -49,7 +50,8 @@ func TestOnlyAnEndedPrimaryLeavesNoLease(t *testing.T) {
 
 func TestDepartedMemberMayReadUnderAnEndedPrimarysLease(t *testing.T) {
 	o := heir()
-	if reconfigure(o, hasEnded, 1, 1, 2); leads(o) {
+	reconfigure(o, hasEnded, 1, 1, 2)
+	if leads(o) {
 		t.Error("active while osd.3 may answer reads")
 	}
 

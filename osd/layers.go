@@ -38,7 +38,8 @@ func (p *pg) withLayers(q *op, first object.Access, work func(*layerWork, layers
 			work(w, w.view.Objects.Layers(access))
 			w.err = shardError(w.err, w.view)
 		}
-		if q.layers = w; !w.running {
+		q.layers = w
+		if !w.running {
 			run()
 			return w
 		}
@@ -142,7 +143,8 @@ func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
 	}
 	growth := uint64(0)
 	for _, c := range w.changes {
-		if growth += object.Growth(c.Muts); p.holds.Held(c.Name) {
+		growth += object.Growth(c.Muts)
+		if p.holds.Held(c.Name) {
 			q.why = whyDisk
 			return nil, false
 		}

@@ -18,7 +18,8 @@ func Prefetch(s Prefetcher, msg wire.Message) {
 		if m.Shard != nil {
 			return // it is read outside the core
 		}
-		if s.Prefetch(m.PG, m.Object, m.Ops); m.Keep != nil {
+		s.Prefetch(m.PG, m.Object, m.Ops)
+		if m.Keep != nil {
 			s.Prefetch(m.PG, wire.LayerName(m.Keep.ID, m.Object), nil)
 		}
 		if len(m.Ops) > 0 && m.Ops[0].Kind == wire.ObjList {

@@ -29,10 +29,12 @@ func TestEarlierSilenceDoesNotCountAgainstANewPeer(t *testing.T) {
 			w.frozen[2] = true
 			absence(w, next)
 			w.osds[0].Step(&Event{Kind: EvMap, Now: w.now, Map: next})
-			if w.run(30); len(w.failed) > 0 {
+			w.run(30)
+			if len(w.failed) > 0 {
 				t.Errorf("reported within three heartbeats: %v", w.failed)
 			}
-			if w.run(30); !slices.Equal(slices.Compact(w.failed), []wire.OSDID{2}) {
+			w.run(30)
+			if !slices.Equal(slices.Compact(w.failed), []wire.OSDID{2}) {
 				t.Errorf("reported within six heartbeats: %v", w.failed)
 			}
 		})

@@ -23,7 +23,8 @@ func TestClosedClientsLeaveNoDedupRecords(t *testing.T) {
 		before := remembered()
 		o, _ := c.client(2 + i)
 		write(t, o, fmt.Sprint("o", i), []byte("x"))
-		if o.Close(); o.Stats().Resent > 0 {
+		o.Close()
+		if o.Stats().Resent > 0 {
 			continue // a change of interval has left it with possible duplicates
 		}
 		until(t, "the record is gone", func() bool { return remembered() <= before })

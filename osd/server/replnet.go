@@ -74,7 +74,8 @@ func (d *Daemon) keepReplNet() {
 			err := l.update(d, subnets)
 			d.setReplAddr(l.addr, err)
 		}
-		if d.checkRoutes(); len(subnets) > 0 {
+		d.checkRoutes()
+		if len(subnets) > 0 {
 			next = time.After(routeCheckEvery)
 		}
 	}
@@ -97,7 +98,8 @@ func (l *replListener) update(d *Daemon, subnets []netip.Prefix) error {
 	if addr == l.addr {
 		return err
 	}
-	if l.close(); addr == "" {
+	l.close()
+	if addr == "" {
 		return err
 	}
 	listener, err := d.cfg.Net.Listen(addr)
@@ -146,7 +148,8 @@ func (d *Daemon) setReplAddr(addr string, cause error) {
 		if problem != d.repl.problem && cause != nil {
 			d.log.Warn().Err(cause).Msg("this OSD replicates over the public network")
 		}
-		if d.repl.problem = problem; addr == d.repl.addr {
+		d.repl.problem = problem
+		if addr == d.repl.addr {
 			return
 		}
 		d.log.Info().Str("addr", addr).Msg("new address on the replication network")
@@ -185,7 +188,8 @@ func (d *Daemon) NetworkState() NetworkState {
 		case p.route.conn != nil:
 			s.Routed++
 		default:
-			if s.Public++; p.route.err != nil {
+			s.Public++
+			if p.route.err != nil {
 				s.Failed = append(s.Failed, FailedRoute{id, p.routeAddr(), p.route.err.Error()})
 			}
 		}

@@ -66,7 +66,8 @@ func (t *Times) add(s *session.Session, u wire.AtimeUpdate) bool {
 	case q.pending == nil:
 		q.pending = map[wire.Ino]wire.AtimeUpdate{}
 	}
-	if q.pending[u.Ino] = u; q.timer == nil {
+	q.pending[u.Ino] = u
+	if q.timer == nil {
 		q.timer = time.AfterFunc(delay, func() { t.send(s) })
 	}
 	return true
@@ -87,7 +88,8 @@ func (t *Times) send(s *session.Session) {
 		}
 	}
 	defer t.lock(s).mu.Unlock()
-	if q.idle.Wake(); len(q.pending) > 0 {
+	q.idle.Wake()
+	if len(q.pending) > 0 {
 		q.timer.Reset(delay)
 	} else {
 		q.timer = nil
@@ -127,7 +129,8 @@ func (t *Times) Sync(o *op.Op) error {
 			if busy && q.timer.Stop() {
 				go t.send(s)
 			}
-			if q.mu.Unlock(); !busy {
+			q.mu.Unlock()
+			if !busy {
 				break
 			}
 			if err := o.Wait(op.Reason{Kind: op.ForJournal, Rank: s.Rank}, idle); err != nil {
@@ -142,7 +145,8 @@ func (t *Times) Sync(o *op.Op) error {
 func (t *Times) OnNotice(o *op.Op, m *wire.AtimeNotice) (cached []wire.Ino) {
 	for _, u := range m.Atimes {
 		t.Inodes.Visit(o, u.Ino, func(in *inode.Inode) {
-			if in.KeepAtime(u.Atime, u.TimeSeq); in.KernelTrustsAttrs() {
+			in.KeepAtime(u.Atime, u.TimeSeq)
+			if in.KernelTrustsAttrs() {
 				cached = append(cached, u.Ino)
 			}
 		})
@@ -176,7 +180,8 @@ func (t *Times) BeforeRelease(in *inode.Inode) {
 		delete(q.pending, in.Ino)
 		queued = false
 	}
-	if q.mu.Unlock(); queued {
+	q.mu.Unlock()
+	if queued {
 		t.Requests.Tell(&wire.Request{Op: wire.OpAtime, Ino: in.Ino, Atimes: []wire.AtimeUpdate{u}}, in)
 	}
 }

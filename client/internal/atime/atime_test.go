@@ -47,7 +47,8 @@ func TestRelatimeRule(t *testing.T) {
 			ct.Equal(w, c.name+": moves", in.Attr.Atime == now(), c.moves)
 			w.Pass(time.Second)
 			sent := ct.Sent[*wire.Request](w)
-			if ct.Equal(w, c.name+": sent", len(sent) == 1, c.sent); len(sent) == 1 {
+			ct.Equal(w, c.name+": sent", len(sent) == 1, c.sent)
+			if len(sent) == 1 {
 				ct.Equal(w, c.name+": the rank need not decide", sent[0].Atimes[0].Strict, c.moves)
 			}
 		})

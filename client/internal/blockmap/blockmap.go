@@ -56,7 +56,8 @@ func (m *Map) object(index uint64) *object {
 }
 
 func (m *Map) doubt(index, allocated uint64) {
-	if m.written[index].listed = allocated; allocated > 0 {
+	m.written[index].listed = allocated
+	if allocated > 0 {
 		m.Unsure[index] = struct{}{}
 	}
 }
@@ -66,7 +67,8 @@ func (m *Map) AddListed(l wire.ListedObject, size uint64) {
 	if m.Layout.FileEnd(l.Index, l.Size) > size {
 		m.object(l.Index) // a truncation may still be cutting it
 	}
-	if m.Bytes += l.Allocated; m.written[l.Index] != nil {
+	m.Bytes += l.Allocated
+	if m.written[l.Index] != nil {
 		m.doubt(l.Index, l.Allocated)
 	}
 	if len(m.listed) < maxListed {
@@ -180,7 +182,8 @@ func (c *Cache) Bytes() (n uint64, exact bool) {
 // next begins a version, and returns the detail if that can be kept.
 func (c *Cache) next() *Map {
 	m := c.detail
-	if c.Forget(); m != nil && len(m.listed) < maxListed && len(m.written) < maxWritten {
+	c.Forget()
+	if m != nil && len(m.listed) < maxListed && len(m.written) < maxWritten {
 		c.detail = m
 	}
 	return c.detail

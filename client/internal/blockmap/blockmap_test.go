@@ -42,7 +42,8 @@ func TestWritesAreAddedToTheCount(t *testing.T) {
 			for _, r := range c.writes {
 				cache.Wrote(r)
 			}
-			if wantBlocks(t, cache, c.atMost, !c.unsure); c.unsure {
+			wantBlocks(t, cache, c.atMost, !c.unsure)
+			if c.unsure {
 				cache.detail.Resolve(0, []wire.Extent{{Len: 2 * block}}, 2*objectSize)
 			}
 			wantBlocks(t, cache, c.resolved, true)
@@ -73,7 +74,8 @@ func TestTotalLastsUntilTheNextChange(t *testing.T) {
 	c.KeepTotalOnly()
 	wantBlocks(t, c, 2, true)
 	c.Wrote(extent.At(0, 1))
-	if wantBlocks(t, c, 0, false); c.version != 1 {
+	wantBlocks(t, c, 0, false)
+	if c.version != 1 {
 		t.Errorf("version %d after one write", c.version)
 	}
 }

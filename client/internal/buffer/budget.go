@@ -103,7 +103,8 @@ func (b *Budget) Cancel(n Need) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r := &b.reserved
-	if *r = (Need{r.Bytes - n.Bytes, r.Memory - n.Memory, r.Space - n.Space}); b.used.Sending == 0 {
+	*r = (Need{r.Bytes - n.Bytes, r.Memory - n.Memory, r.Space - n.Space})
+	if b.used.Sending == 0 {
 		b.freed.Wake() // nothing else would wake those that the reservation has kept out
 	}
 }

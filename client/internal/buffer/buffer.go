@@ -200,7 +200,8 @@ func (b *Buffer) Land(f *Flight) (n int64, again *Object) {
 	ob := f.object
 	n = int64(ob.flying.Bytes())
 	freed := Usage{-n, -n, -ob.flyingMemory, -ob.flyingMemory}
-	if ob.flying, ob.flyingMemory = nil, 0; len(ob.dirty) == 0 {
+	ob.flying, ob.flyingMemory = nil, 0
+	if len(ob.dirty) == 0 {
 		i, _ := b.search(ob.index)
 		b.Objects, freed.Memory = slices.Delete(b.Objects, i, i+1), freed.Memory-ObjectOverhead
 	} else if ob.dirty.Oldest() <= b.goal {
@@ -269,7 +270,8 @@ func (b *Buffer) Parts(r extent.Range) (parts extent.List, all bool) {
 	all = true
 	for s := range objio.Spans(b.layout, r) {
 		ob := b.find(s.Index)
-		if all = all && ob != nil && extent.Cover(s.Range, ob.dirty, ob.flying); ob != nil {
+		all = all && ob != nil && extent.Cover(s.Range, ob.dirty, ob.flying)
+		if ob != nil {
 			parts = ob.dirty.AppendParts(ob.flying.AppendParts(parts, s.Range, s.At), s.Range, s.At)
 		}
 	}

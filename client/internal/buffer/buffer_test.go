@@ -38,7 +38,8 @@ func TestCountedMemoryCoversTheHeap(t *testing.T) {
 		if grown := heap() - before; grown > budget.used.Memory+1<<20 {
 			t.Errorf("%s: the heap grew by %d bytes, %d are counted", name, grown, budget.used.Memory)
 		}
-		if b.Drop(); budget.used.Memory != 0 {
+		b.Drop()
+		if budget.used.Memory != 0 {
 			t.Errorf("%s: %d bytes are counted for no buffer", name, budget.used.Memory)
 		}
 	}
@@ -62,7 +63,8 @@ func TestReservationsCountAgainstTheLimit(t *testing.T) {
 	if !first.Fits || !second.Fits || second.Others != need.Space || third.Fits {
 		t.Fatalf("verdicts %+v, %+v, %+v", first, second, third)
 	}
-	if b.Cancel(need); !op.Fired(third.Freed) || !b.Reserve(need, 0).Fits {
+	b.Cancel(need)
+	if !op.Fired(third.Freed) || !b.Reserve(need, 0).Fits {
 		t.Error("a cancelled reservation makes no room")
 	}
 }

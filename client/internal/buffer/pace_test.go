@@ -26,13 +26,15 @@ func stream(b *Budget, perMiB, latency time.Duration) (longest time.Duration, sh
 		for b.used.Bytes+mib > b.Limit() {
 			advance(flights[0].lands)
 		}
-		if b.Add(Usage{Bytes: mib}); i%flightMiB == 0 {
+		b.Add(Usage{Bytes: mib})
+		if i%flightMiB == 0 {
 			linkFree = max(linkFree, now) + int64(flightMiB*perMiB)
 			b.Add(Usage{Flying: flightMiB * mib})
 			flights = append(flights, flight{b.Depart(now), linkFree + int64(latency)})
 		}
 		advance(now + int64(b.Pause(mib, now)))
-		if longest = max(longest, time.Duration(now-began)); i == writes/2 {
+		longest = max(longest, time.Duration(now-began))
+		if i == writes/2 {
 			longest, half = 0, now
 		}
 	}
@@ -49,7 +51,8 @@ func TestWritersAreSlowedSmoothly(t *testing.T) {
 func TestTheLimitGrowsToFillALongLink(t *testing.T) {
 	const perMiB, latency = 100 * time.Microsecond, 20 * time.Millisecond
 	fixed, growing := &Budget{Max: 64 << 20}, &Budget{Max: 64 << 20, Ceiling: 512 << 20}
-	if stream(fixed, perMiB, latency); fixed.Limit() != fixed.Max {
+	stream(fixed, perMiB, latency)
+	if fixed.Limit() != fixed.Max {
 		t.Errorf("a limit that was set has become %d", fixed.Limit())
 	}
 	if _, share := stream(growing, perMiB, latency); share < 0.9 || growing.Limit() > growing.Ceiling {

@@ -99,7 +99,8 @@ func (m *Manager) OnCap(o *op.Op, s *session.Session, msg *wire.CapGrant) {
 	if c == nil {
 		return
 	}
-	if m.Sessions.RaiseBarrier(c.Barrier); msg.Op == wire.CapExport {
+	m.Sessions.RaiseBarrier(c.Barrier)
+	if msg.Op == wire.CapExport {
 		for _, ino := range append([]wire.Ino{st.Ino}, msg.With...) {
 			m.Inodes.Visit(o, ino, func(in *inode.Inode) {
 				if in.At == s && msg.To >= 0 && msg.To < wire.MaxRanks {
@@ -135,7 +136,8 @@ func (m *Manager) OnCap(o *op.Op, s *session.Session, msg *wire.CapGrant) {
 // apply takes attributes and a cap. owe: the rank waits for an update.
 func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	defer in.Refreshed(in.Cap.Issued(), st)
-	if in.Merge(st); st.Cap == nil {
+	in.Merge(st)
+	if st.Cap == nil {
 		return
 	}
 	c := st.Cap
@@ -145,7 +147,8 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	}
 	// A new rank must hear of a mapping, so that a snapshot includes its pages.
 	owe = owe || c.ID != in.Cap.ID() && c.Pending != 0 && !c.Pending.Has(caps.FileWr) && in.Mapping.MayBeDirty()
-	if m.Inline(in, st); in.Changes.AsyncTruncate() {
+	m.Inline(in, st)
+	if in.Changes.AsyncTruncate() {
 		c.Pending &^= wire.TruncateCaps
 	}
 	m.Sessions.RaiseBarrier(c.Barrier)
@@ -170,7 +173,8 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	}
 	in.PublishFs()
 	m.Cache.Capped(in)
-	switch m.watchReader(in); duty {
+	m.watchReader(in)
+	switch duty {
 	case capstate.Settled:
 		gotCaps(in)
 	case capstate.Confirm:
@@ -217,7 +221,8 @@ func (m *Manager) MoveTo(in *inode.Inode, s *session.Session) {
 	m.Void(in, true)
 	m.Forget(in)
 	in.At = s
-	if in.Changed.Wake(); in.Used() {
+	in.Changed.Wake()
+	if in.Used() {
 		m.Requests.Tell(&wire.Request{Op: wire.OpOpen, Ino: in.Ino, Want: in.Wanted()}, in)
 	}
 }
@@ -230,7 +235,8 @@ func (m *Manager) Forget(in *inode.Inode) {
 	m.Delegations.End(in)
 	in.Cap.Forget()
 	in.Inline.Forbid()
-	if in.PublishFs(); in.Quota.Realm() != 0 && m.Quotas.MayBeUnlinked(in) {
+	in.PublishFs()
+	if in.Quota.Realm() != 0 && m.Quotas.MayBeUnlinked(in) {
 		in.Activate() // a tick joins its quotas
 	}
 }
@@ -250,7 +256,8 @@ func (m *Manager) Void(in *inode.Inode, stale bool) {
 		in.PublishFs()
 	}
 	in.Kernel.OutdatePages()
-	if m.noteShared(in); in.Dir != nil {
+	m.noteShared(in)
+	if in.Dir != nil {
 		in.Dir.Names.LoseFs()
 		in.Dir.Names.UnleaseAll()
 	}
@@ -277,7 +284,8 @@ func (m *Manager) Distrust(in *inode.Inode, bits caps.Bits) {
 func (m *Manager) GiveUp(in *inode.Inode, bits caps.Bits) {
 	in.Cap.Drop(bits)
 	in.Inline.Forbid()
-	if m.noteShared(in); in.Cap.Implemented()&(caps.FileExcl|caps.FileShared) == 0 {
+	m.noteShared(in)
+	if in.Cap.Implemented()&(caps.FileExcl|caps.FileShared) == 0 {
 		in.MarkStale(wire.MaskFile)
 	}
 }

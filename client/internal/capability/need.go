@@ -63,7 +63,8 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		}
 		changed := in.Changed.Next()
 		if in.At.IsOpen() && in.Usable() && (ask || askedAt != in.Cap.Seq()) && !in.Cap.Revoking() {
-			if ask, askedAt = false, in.Cap.Seq(); n.Handle != nil && writes {
+			ask, askedAt = false, in.Cap.Seq()
+			if n.Handle != nil && writes {
 				in.Use.NoteWrite(m.Env.Now())
 			}
 			in.Activate()

@@ -83,7 +83,8 @@ func (m *Manager) Revoke(in *inode.Inode) {
 	}
 	writes := endsWriting(in, leaving)
 	kernel := m.Kernel.Revoking(in, leaving, writes)
-	if m.Distrust(in, leaving); !kernel && !inUse(in, leaving, writes) && !endsBuffering(in, leaving) {
+	m.Distrust(in, leaving)
+	if !kernel && !inUse(in, leaving, writes) && !endsBuffering(in, leaving) {
 		m.finishRevoke(in)
 		return
 	}
@@ -100,7 +101,8 @@ func (m *Manager) taper(o *op.Op, in *inode.Inode) (alive bool) {
 	}
 	defer c.EndTaper()
 	for pass := 0; pass < 2 && applies(); pass++ {
-		if m.Data.Flush(in); in.Buffer == nil {
+		m.Data.Flush(in)
+		if in.Buffer == nil {
 			break
 		}
 		for upTo := in.Buffer.Goal(); applies() && in.Buffer.HoldsUpTo(upTo); {
@@ -154,7 +156,8 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 	}
 	c.Settle()
 	in.PublishFs()
-	switch gotCaps(in); {
+	gotCaps(in)
+	switch {
 	case !linksChange:
 	case in.Referenced() || in.IsRoot():
 		in.DoubtLinks()
@@ -173,7 +176,8 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 func (m *Manager) endCap(in *inode.Inode) {
 	m.Release(in)
 	in.At.SendReleases()
-	if in.Changed.Wake(); in.Attr.Nlink == 0 && !in.Use.Opens().Any() {
+	in.Changed.Wake()
+	if in.Attr.Nlink == 0 && !in.Use.Opens().Any() {
 		return // nobody will ask for what was written
 	}
 	if in.Dirty.RetakeUnplaced() {

@@ -34,7 +34,8 @@ func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 	c, d, a := &in.Cap, &in.Dirty, in.Attr
 	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID(), Seq: c.Applied(), Mseq: c.Mseq(), Retained: c.Implemented(), Wanted: in.Wanted()}
-	if u.Mapped = in.Mapping != nil; in.Delegated() {
+	u.Mapped = in.Mapping != nil
+	if in.Delegated() {
 		u.Retained |= caps.FileExcl
 	}
 	if mapping := in.Mapping; mapping != nil {
@@ -142,7 +143,8 @@ func (m *Manager) Flushed(o *op.Op, u *wire.CapUpdate) {
 func (m *Manager) Resending(u *wire.CapUpdate) {
 	switch in := m.Inodes.Get(u.Ino); {
 	case u.Replay:
-		if u.CapID, u.Seq, u.Mseq = 0, 0, 0; in != nil {
+		u.CapID, u.Seq, u.Mseq = 0, 0, 0
+		if in != nil {
 			in.Dirty.FlushReplayed()
 		}
 	case in != nil:

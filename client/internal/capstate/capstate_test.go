@@ -14,7 +14,8 @@ func TestRegainBacksOffWhileFsDoesNotLast(t *testing.T) {
 	var d Regain
 	changing := false
 	attempts := func(from, to int64) (at []int64) {
-		for d.Lost(from * ms); from < to; from++ {
+		d.Lost(from * ms)
+		for ; from < to; from++ {
 			if d.Due(from*ms, changing) {
 				at = append(at, from)
 				d.Lost(from * ms)
@@ -28,7 +29,8 @@ func TestRegainBacksOffWhileFsDoesNotLast(t *testing.T) {
 	if got, want := attempts(20000, 20030), []int64{20020}; !slices.Equal(got, want) {
 		t.Errorf("after Fs has lasted: attempts at %v ms, want %v", got, want)
 	}
-	if changing = true; len(attempts(30000, 30090)) != 0 {
+	changing = true
+	if len(attempts(30000, 30090)) != 0 {
 		t.Error("an attempt beside the host's own changes")
 	}
 }

@@ -56,7 +56,8 @@ func (p *Footprint) pay(cost int64) {
 
 // Wrote adds a write, and reports whether the claim begins with it.
 func (p *Footprint) Wrote(r extent.Range) bool {
-	if p.credit = min(p.credit+int64(r.Len()), maxCredit); p.add(r) {
+	p.credit = min(p.credit+int64(r.Len()), maxCredit)
+	if p.add(r) {
 		p.pay(claimCost)
 	}
 	begins := !p.claiming && p.credit >= claimAfter<<(2*p.failures)

@@ -21,11 +21,13 @@ func TestStrideWantsTurnsOnlyWhileTheyPay(t *testing.T) {
 		t.Fatal("interleaved writes want none")
 	}
 	write(worthwhileTurn, 4000, true)
-	if s.TurnEnded(); !s.WantsTurns() {
+	s.TurnEnded()
+	if !s.WantsTurns() {
 		t.Fatal("a long turn has ended them")
 	}
 	write(1, 4000, true)
-	if s.TurnEnded(); write(strideAfter, 4000, false) || !write(3*strideAfter, 4000, false) {
+	s.TurnEnded()
+	if write(strideAfter, 4000, false) || !write(3*strideAfter, 4000, false) {
 		t.Fatal("a short turn must delay the next attempt fourfold")
 	}
 }

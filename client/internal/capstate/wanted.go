@@ -32,7 +32,8 @@ func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
 		w |= WantRead
 	}
 	if writing || u.opens.Write > 0 && s.Now-u.lastWrite < s.Delay {
-		if w |= WantWrite; u.opens.Lazy > 0 {
+		w |= WantWrite
+		if u.opens.Lazy > 0 {
 			w |= caps.FileLazy
 		}
 		if u.opens.Append > 0 && (u.parkedWrites > 0 || u.appending || s.Now-u.lastWrite < int64(time.Second)) {
@@ -50,7 +51,8 @@ func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
 		w &^= caps.FileRd
 	}
 	if u.opens.Append > 0 && c.pending&WriteBits == 0 && !u.appending && !writing {
-		if w &^= WriteBits; !reading && !hasFr {
+		w &^= WriteBits
+		if !reading && !hasFr {
 			w &^= caps.FileRd
 		}
 	}

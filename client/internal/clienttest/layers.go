@@ -78,7 +78,8 @@ func (w *World) AddFiles() {
 // Grant makes the inode's rank set its caps to bits. It needs AddCaps.
 func (w *World) Grant(in *inode.Inode, bits caps.Bits) {
 	m := &wire.CapGrant{Op: wire.CapGrantOp, Stat: wire.InodeStat{Ino: in.Ino, Cap: Stat(in.Ino, bits).Cap}}
-	if m.Stat.Cap.Seq = in.Cap.Seq() + 1; !bits.Has(in.Cap.Pending()) {
+	m.Stat.Cap.Seq = in.Cap.Seq() + 1
+	if !bits.Has(in.Cap.Pending()) {
 		m.Op = wire.CapRevoke
 	}
 	w.Deliver(in.At.Rank, m)

@@ -100,7 +100,8 @@ func Sent[M wire.Message](w *World) (all []M) {
 // One is Sent for exactly one message.
 func One[M wire.Message](w *World) M {
 	all := Sent[M](w)
-	if w.Helper(); len(all) != 1 {
+	w.Helper()
+	if len(all) != 1 {
 		w.Fatalf("the ranks got %d messages of type %T, want 1", len(all), all)
 	}
 	return all[0]
@@ -123,7 +124,8 @@ func (w *World) Asked(want wire.Op) *wire.Request {
 // AskedAll takes all requests, and asserts their operations.
 func (w *World) AskedAll(want ...wire.Op) []*wire.Request {
 	all := Sent[*wire.Request](w)
-	if w.Helper(); !slices.EqualFunc(all, want, func(r *wire.Request, op wire.Op) bool { return r.Op == op }) {
+	w.Helper()
+	if !slices.EqualFunc(all, want, func(r *wire.Request, op wire.Op) bool { return r.Op == op }) {
 		var got []string
 		for _, r := range all {
 			got = append(got, r.Op.String())
@@ -182,7 +184,8 @@ func (attrReplies) Settled(*op.Op, *request.Call, uint32) {}
 func (attrReplies) Replayed(*op.Op, *request.Call)        {}
 
 func (a attrReplies) Answered(o *op.Op, cl *request.Call, m *wire.Reply) {
-	if cl.Reply = m; m.Target != nil {
+	cl.Reply = m
+	if m.Target != nil {
 		cl.Target = a.inodes.LockBy(o, a.inodes.Ensure, m.Target.Ino)
 		apply(cl.Target, m.Target)
 		cl.Target.Ref()

@@ -106,7 +106,8 @@ func (w *World) Cache(st *wire.InodeStat) (in *inode.Inode) {
 
 func apply(in *inode.Inode, st *wire.InodeStat) {
 	defer in.Refreshed(in.Cap.Issued(), st)
-	if in.Merge(st); st.Cap == nil {
+	in.Merge(st)
+	if st.Cap == nil {
 		return
 	}
 	if in.Cap.ID() == 0 {
@@ -182,7 +183,8 @@ func (x *Operation) Kill() *Operation {
 
 // Waits asserts that the operation has not ended.
 func (x *Operation) Waits() *Operation {
-	if x.w.Helper(); x.ended {
+	x.w.Helper()
+	if x.ended {
 		x.w.Fatalf("the operation did not wait, and returned %v", x.err)
 	}
 	return x
@@ -190,7 +192,8 @@ func (x *Operation) Waits() *Operation {
 
 // Ends asserts that it has ended with want.
 func (x *Operation) Ends(want error) {
-	if x.w.Helper(); !x.ended {
+	x.w.Helper()
+	if !x.ended {
 		x.w.Fatalf("the operation still waits, want %v", want)
 	} else if !errors.Is(x.err, want) {
 		x.w.Fatalf("the operation returned %v, want %v", x.err, want)
@@ -208,7 +211,8 @@ func (w *World) Note(format string, args ...any) {
 func (w *World) Noted(want ...string) {
 	w.notesMu.Lock()
 	defer w.notesMu.Unlock()
-	if w.Helper(); !slices.Equal(w.notes, want) {
+	w.Helper()
+	if !slices.Equal(w.notes, want) {
 		w.Errorf("calls: got %q, want %q", w.notes, want)
 	}
 	w.notes = nil
@@ -216,7 +220,8 @@ func (w *World) Noted(want ...string) {
 
 // Equal asserts a value.
 func Equal[T any](t testing.TB, what string, got, want T) {
-	if t.Helper(); !reflect.DeepEqual(got, want) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %+v, want %+v", what, got, want)
 	}
 }

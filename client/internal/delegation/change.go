@@ -96,7 +96,8 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 		rank.mu.Unlock()
 		return nil, full
 	}
-	if r.Flags, r.Attr.Ctime, r.GivenIno = wire.ReqAsync, now, p.in.Ino; creates && CreatedType(r) == syscall.S_IFREG {
+	r.Flags, r.Attr.Ctime, r.GivenIno = wire.ReqAsync, now, p.in.Ino
+	if creates && CreatedType(r) == syscall.S_IFREG {
 		r.Layout = new(p.dir.Dir.Delegation.Layout())
 	}
 	m.Requests.StartOn(cl, nil, s, r.Ino)
@@ -105,10 +106,12 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 	if at := m.Env.Now(); at-m.usedAt.Load() > idleAfter/8 {
 		m.usedAt.Store(at)
 	}
-	if m.Ops.Add(1); r.Op == wire.OpRename {
+	m.Ops.Add(1)
+	if r.Op == wire.OpRename {
 		m.Kernel.Renaming(o, cl, p.dir, cmp.Or(p.newDir, p.dir))
 	}
-	if m.apply(o, cl, p, now); session.MakesFile(r.Op) {
+	m.apply(o, cl, p, now)
+	if session.MakesFile(r.Op) {
 		p.in.Changes.BeginCreation(&cl.Call)
 	}
 	for i, in := range [...]*inode.Inode{p.dir, p.newDir, p.in, p.replaced} {
@@ -132,7 +135,8 @@ func (m *Manager) number(r *rank, in *inode.Inode) bool {
 	if r.nextIno == r.end {
 		return false
 	}
-	if r.nextIno++; len(r.tickets) > 0 {
+	r.nextIno++
+	if len(r.tickets) > 0 {
 		m.Inodes.Tickets.Put(r.nextIno-1, r.tickets[0])
 		r.tickets = r.tickets[1:]
 	}
@@ -179,7 +183,8 @@ func (m *Manager) releaseLink(o *op.Op, dir *inode.Inode, r *wire.Request) {
 	// The kernel lowers the link count of a last name itself. Otherwise other hosts may change the
 	// count from now on, so the kernel must forget it first.
 	if in.KernelTrustsAttrs() && (r.Op == wire.OpRename || in.Attr.Nlink > 1) {
-		if m.Kernel.VoidAttrs(o, in); !free() || in.KernelTrustsAttrs() || in.Cap.Issued().Has(caps.LinkShared) {
+		m.Kernel.VoidAttrs(o, in)
+		if !free() || in.KernelTrustsAttrs() || in.Cap.Issued().Has(caps.LinkShared) {
 			return // something came between, and the rank will ask
 		}
 	}

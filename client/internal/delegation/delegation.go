@@ -65,7 +65,8 @@ type rank struct {
 // lockRank forgets what an earlier holder of the rank has said.
 func (m *Manager) lockRank(s *session.Session) *rank {
 	r := &m.ranks[s.Rank]
-	if r.mu.Lock(); r.link != s.LinkGen {
+	r.mu.Lock()
+	if r.link != s.LinkGen {
 		r.link, r.nextIno, r.end, r.refused = s.LinkGen, 0, 0, false
 	}
 	return r
@@ -77,7 +78,8 @@ func (m *Manager) RenewTickets(generation uint64, exchange ticket.Exchange) erro
 		r := &m.ranks[i]
 		r.mu.Lock()
 		old := slices.DeleteFunc(slices.Clone(r.tickets), func(t *wire.FileTicket) bool { return t == nil || t.NextCA == generation })
-		if r.mu.Unlock(); len(old) == 0 {
+		r.mu.Unlock()
+		if len(old) == 0 {
 			continue
 		}
 		converted, err := exchange(old)
@@ -103,7 +105,8 @@ func (m *Manager) Granted(s *session.Session, dir *inode.Inode, reply *wire.Repl
 	if d.Inos > 0 {
 		r.nextIno, r.end, r.tickets = d.FirstIno, d.FirstIno+wire.Ino(d.Inos), d.Tickets
 	}
-	if r.mu.Unlock(); dir.At == s {
+	r.mu.Unlock()
+	if dir.At == s {
 		m.take(dir, d.Layout, reply.InlineMax)
 	}
 }
@@ -138,7 +141,8 @@ func (m *Manager) giveBack(dir *inode.Inode) {
 func (m *Manager) Tick(o *op.Op, now int64) {
 	for dir := range m.Dirs.Each(o) {
 		if held := dir.Delegated(); !held || dir.Dir.Delegation.Idle(now) {
-			if m.End(dir); held {
+			m.End(dir)
+			if held {
 				m.Caps.Update(dir)
 			}
 		}
@@ -149,7 +153,8 @@ func (m *Manager) Tick(o *op.Op, now int64) {
 // that has been returned, because the message crossed that.
 func (m *Manager) Filter(dir *inode.Inode, c *wire.Cap) (stale bool) {
 	shown := c.Pending.Has(caps.FileExcl)
-	if c.Pending &^= caps.FileExcl; !shown && dir.Delegated() {
+	c.Pending &^= caps.FileExcl
+	if !shown && dir.Delegated() {
 		m.lose(dir)
 	}
 	return shown && !dir.Delegated()
@@ -194,7 +199,8 @@ func (m *Manager) ask(o *op.Op, dir *inode.Inode) error {
 			return err
 		}
 	}
-	if m.usedAt.Store(0); refusal == syscall.ENOSYS {
+	m.usedAt.Store(0)
+	if refusal == syscall.ENOSYS {
 		r = m.lockRank(s)
 		r.refused = true
 		r.mu.Unlock()

@@ -113,7 +113,8 @@ func (m *Manager) predictRename(o *op.Op, r *wire.Request, p prediction) (_ pred
 	if p.in.IsDir() || p.in.Changes.Attrs() > 0 || !certainDir(to) || to.At != p.dir.At {
 		return p, false
 	}
-	if p.replaced, ok = m.certainEntry(o, to, r.NewName); to != p.dir {
+	p.replaced, ok = m.certainEntry(o, to, r.NewName)
+	if to != p.dir {
 		p.newDir = to
 	}
 	if old := p.replaced; old != nil {
@@ -154,7 +155,8 @@ func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool
 		return p, false
 	}
 	newRank := in.At.Speaks(wire.Level3)
-	if p.in = in; r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
+	p.in = in
+	if r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
 		return p, newRank && certainShrink(in, r)
 	} else if r.Op == wire.OpSetattr {
 		return p, r.Set&^(wire.SetOwnerAndMode|wire.SetTimes) == 0 && (r.Set&wire.SetTimes == 0 || newRank && certainTimes(in))
@@ -203,18 +205,21 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 	}
 	x, d := reply.Inodes{Named: p.dir, NewDir: to}, &p.dir.Dir.Delegation
 	if MakesInode(r.Op) {
-		if x.Target, cl.Reply.Target = in, newStat(r, p.dir, now); p.dir.Attr.Size < wire.MaxInlineEntries {
+		x.Target, cl.Reply.Target = in, newStat(r, p.dir, now)
+		if p.dir.Attr.Size < wire.MaxInlineEntries {
 			cl.Reply.InlineMax = d.InlineMax()
 		}
 	} else if r.Op == wire.OpLink {
 		x.Target, cl.Reply.Target = in, &wire.InodeStat{Ino: in.Ino, Attr: wire.Attr{Ctime: now}}
 	}
-	switch m.Replies.Apply(o, cl, x); r.Op {
+	m.Replies.Apply(o, cl, x)
+	switch r.Op {
 	case wire.OpUnlink, wire.OpRmdir:
 		m.unlink(p.dir, in, now)
 	case wire.OpRename:
 		p.dir.PredictEntries(in, -1, now)
-		if to.PredictEntries(in, +1, now); p.replaced != nil {
+		to.PredictEntries(in, +1, now)
+		if p.replaced != nil {
 			m.unlink(to, p.replaced, now)
 		}
 		in.Quota.Inherit(&to.Quota)
@@ -224,7 +229,8 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 		in.PredictLink(now)
 	default:
 		in.Quota.Inherit(&p.dir.Quota)
-		if p.dir.PredictEntries(in, +1, now); r.Op == wire.OpMkdir {
+		p.dir.PredictEntries(in, +1, now)
+		if r.Op == wire.OpMkdir {
 			m.take(in, d.Layout(), d.InlineMax())
 		}
 	}

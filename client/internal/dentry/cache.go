@@ -82,7 +82,8 @@ func (e *entry) unlist() {
 
 func (e *entry) evict() {
 	d := e.dir
-	if e.unlist(); e.ino != 0 {
+	e.unlist()
+	if e.ino != 0 {
 		d.complete, d.listing = false, nil
 	}
 	delete(d.names, e.name)

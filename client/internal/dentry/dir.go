@@ -135,7 +135,8 @@ func (d *Dir) LeaseFromFs(name string, until int64) bool {
 // Unlease ends the lease of a name.
 func (d *Dir) Unlease(name string) {
 	if e := d.names[name]; e != nil {
-		if e.lease = 0; e.gen != d.gen {
+		e.lease = 0
+		if e.gen != d.gen {
 			d.forget(name)
 		}
 	}
@@ -196,7 +197,8 @@ type Page struct {
 
 // Add takes a page. It returns the whole listing if that is now complete and of the Age current.
 func (c *Cursor) Add(p Page, current Age) (all []wire.DirEntry, complete bool) {
-	if c.rows, c.from, c.end, c.on = p.Rows, p.From, p.End, p.On; p.From == 0 {
+	c.rows, c.from, c.end, c.on = p.Rows, p.From, p.End, p.On
+	if p.From == 0 {
 		c.good, c.age, c.all, c.next = p.Age.fs, p.Age, nil, 0
 	}
 	if c.good = c.good && p.Age == c.age && p.From == c.next && len(c.all) <= MaxListing; !c.good {

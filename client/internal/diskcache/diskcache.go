@@ -183,7 +183,8 @@ func (c *Cache) call(f func() error) error {
 }
 
 func (c *Cache) warn(err error) {
-	if c.failures.Add(1); !c.noWarnings.active() {
+	c.failures.Add(1)
+	if !c.noWarnings.active() {
 		c.noWarnings.begin()
 		c.log.Warn().Err(err).Msg("the disk cache has failed; reading from the OSDs")
 	}

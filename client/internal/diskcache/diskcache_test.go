@@ -134,7 +134,8 @@ func TestMountsShareOneLimit(t *testing.T) {
 			}
 			newSource(wire.Ino(i), 40_000).read(t, mounts[i%2], 0, 1)
 		}
-		if wantWithin(limit); mounts[0].Stats().Stored < 140*40_000 {
+		wantWithin(limit)
+		if mounts[0].Stats().Stored < 140*40_000 {
 			t.Errorf("new entries do not replace old ones: %+v", mounts[0].Stats())
 		}
 		open(dir, limit/4, "a")
@@ -158,11 +159,13 @@ func TestAFailingDiskIsLeftAloneForAWhile(t *testing.T) {
 			},
 		} {
 			s, began := newSource(wire.Ino(i), 5000), time.Now()
-			if fault(true); s.read(t, c, 0, 10)+s.read(t, c, 0, 10) != 2 || time.Since(began) > patience {
+			fault(true)
+			if s.read(t, c, 0, 10)+s.read(t, c, 0, 10) != 2 || time.Since(began) > patience {
 				t.Errorf("fault %d: the disk was used, for %v", i, time.Since(began))
 			}
 			fault(false)
-			if time.Sleep(rest); s.read(t, c, 0, 10)+s.read(t, c, 0, 10) != 1 {
+			time.Sleep(rest)
+			if s.read(t, c, 0, 10)+s.read(t, c, 0, 10) != 1 {
 				t.Errorf("fault %d: the disk is not used again", i)
 			}
 		}

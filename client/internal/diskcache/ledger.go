@@ -57,7 +57,8 @@ func (l *ledger) total() (bytes int64, counted bool) {
 func (l *ledger) add(bucket int, bytes int64) {
 	total, counted := l.total()
 	l.put(bucket, l.get(bucket)+bytes)
-	if l.put(totalSlot, total+bytes); counted {
+	l.put(totalSlot, total+bytes)
+	if counted {
 		l.put(checkSlot, ^(total + bytes))
 	}
 }

@@ -78,7 +78,8 @@ func (c *Caps) current(dir *inode.Inode) *directory {
 	}
 	c.mu.Lock()
 	d := c.dirs[dir.Ino]
-	if c.mu.Unlock(); d != nil && !d.lasts() {
+	c.mu.Unlock()
+	if d != nil && !d.lasts() {
 		c.end(d)
 		return nil
 	}
@@ -132,7 +133,8 @@ func (c *Caps) Reading(dir *inode.Inode) {
 	*next = math.MaxInt64
 	dir.Go("read delegation", func(o *op.Op) {
 		err := c.Live.Requests.Run(o, &wire.Request{Op: wire.OpGetattr, Ino: dir.Ino, Want: caps.FileCache})
-		if *next = c.Live.Env.Now() + askEvery; err != nil {
+		*next = c.Live.Env.Now() + askEvery
+		if err != nil {
 			c.Live.Env.Log.Debug().Err(err).Stringer("ino", dir.Ino).Msg("ask for a read delegation")
 			return
 		}
@@ -185,7 +187,8 @@ func (c *Caps) Wake(o *op.Op, dir *inode.Inode, name string) *inode.Inode {
 	}
 	c.mu.Lock()
 	kept := d.files[name]
-	if c.mu.Unlock(); kept == nil {
+	c.mu.Unlock()
+	if kept == nil {
 		return nil
 	}
 	in := c.Live.Inodes.LockBy(o, c.Live.Inodes.Ensure, kept.Ino)
@@ -193,7 +196,8 @@ func (c *Caps) Wake(o *op.Op, dir *inode.Inode, name string) *inode.Inode {
 		in.Reconsider()
 		return nil
 	}
-	if d.usedAt = c.Live.Env.Now(); in.Cap.ID() == 0 {
+	d.usedAt = c.Live.Env.Now()
+	if in.Cap.ID() == 0 {
 		st := *kept
 		st.Cap = &wire.Cap{ID: unconfirmed, Pending: wire.DormantCaps, Inline: st.InlineData != nil}
 		c.Live.ApplyStat(dir.At, in, &st)
@@ -213,7 +217,8 @@ func (c *Caps) announce(dir *inode.Inode, name string, in *inode.Inode) {
 	in.Go("wake caps", func(o *op.Op) {
 		err := requests.Finish(o, cl)
 		cl.Release()
-		if c.waking.Add(-1); in.Cap.ID() != unconfirmed {
+		c.waking.Add(-1)
+		if in.Cap.ID() != unconfirmed {
 			return
 		}
 		// The session has lapsed or ended, or the file has left the path of its key.
@@ -251,7 +256,8 @@ func (c *Caps) Tick(o *op.Op, now int64) {
 		if c.current(d.in) == d && now-d.usedAt > idleAfter && !c.fits(c.Limit/8) {
 			c.end(d)
 		}
-		if o.Unlock(mark); i+1 >= of {
+		o.Unlock(mark)
+		if i+1 >= of {
 			return
 		}
 	}

@@ -152,7 +152,8 @@ func (x List) Take(from uint64) (taken, rest List) {
 	j, n, copied := i, 0, false // copied: the last taken extent has memory of its own
 	for ; j < len(x) && (n == 0 || n+len(x[j].Data) <= TakeMax); j++ {
 		e := &x[j]
-		if n += len(e.Data); len(taken) > 0 {
+		n += len(e.Data)
+		if len(taken) > 0 {
 			p := &taken[len(taken)-1]
 			if p.End() == e.Off && len(p.Data)+len(e.Data) <= JoinMax && min(len(p.Data), len(e.Data)) < joinSmall {
 				if !copied {

@@ -107,7 +107,8 @@ func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 		in.Use.NoteWrite(f.Env.Now() - int64(60*time.Millisecond))
 	}
 	if in.IsFile() {
-		if in.Activate(); f.ForceLazy {
+		in.Activate()
+		if f.ForceLazy {
 			f.SetLazy(h)
 		}
 		shared := in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0

@@ -118,7 +118,8 @@ func (f *Files) findData(o *op.Op, in *inode.Inode, off, size uint64) (found uin
 	first, _, _ := layout.Locate(off)
 	indexes := []uint64{first}
 	next, _ := layout.Objects(off, size)
-	if found = size; next == first {
+	found = size
+	if next == first {
 		next++
 	}
 	for perPG := uint32(1); err == nil; perPG = min(4*perPG, wire.MaxListed) {
@@ -179,7 +180,8 @@ type rangeCopy struct {
 // Copy copies up to n bytes with their holes, and says how many. It locks one file at a time.
 func (f *Files) Copy(o *op.Op, from *inode.Handle, fromOff uint64, to *inode.Handle, toOff, n uint64) (uint64, error) {
 	cp := rangeCopy{Files: f, o: o, from: from, to: to, at: fromOff, shift: toOff - fromOff}
-	if cp.with(to); !from.Read || !to.Write || to.Append {
+	cp.with(to)
+	if !from.Read || !to.Write || to.Append {
 		return 0, syscall.EBADF
 	}
 	size, err := f.settle(o, cp.with(from))

@@ -27,7 +27,8 @@ func (f *Files) readImmutable(o *op.Op, h *inode.Handle, r extent.Range, page bo
 func (f *Files) StoredBytes(o *op.Op, in *inode.Inode) (n uint64, _ error) {
 	for from, to := in.Layout.Objects(0, in.Attr.Size); from < to; {
 		l, err := f.listObjects(o, in, from, to, wire.MaxListed)
-		if from = l.Next; err != nil {
+		from = l.Next
+		if err != nil {
 			return 0, err
 		}
 		for _, obj := range l.Objects {

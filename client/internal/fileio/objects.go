@@ -100,7 +100,8 @@ type BlockCount struct {
 // the count is taken as data.
 func (n BlockCount) Apply(a inode.Attr) inode.Attr {
 	if n.counted && a.TTL == 0 {
-		if a.Blocks = n.blocks; a.Size > n.size {
+		a.Blocks = n.blocks
+		if a.Size > n.size {
 			a.Blocks += extent.Between(n.size, a.Size).Space() / 512
 		}
 	}

@@ -33,7 +33,8 @@ func (f *Files) Read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		}
 		life := f.Sessions.Life
 		data, err := f.read(o, h, r, page)
-		if f.Sessions.CheckFence(o, life, err); life == f.Sessions.Life || !errors.Is(err, objio.ErrObject) {
+		f.Sessions.CheckFence(o, life, err)
+		if life == f.Sessions.Life || !errors.Is(err, objio.ErrObject) {
 			f.Usage.Moved(h.Inode, o.UID, o.PID, len(data), 0)
 			return data, err
 		}
@@ -81,7 +82,8 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 	for {
 		exact, size := in.Knows(wire.MaskFile), in.Attr.Size
 		if exact {
-			if r.End = min(r.End, size); r.Off >= size {
+			r.End = min(r.End, size)
+			if r.Off >= size {
 				return nil, nil
 			}
 			if data, err := f.readCached(o, h, r, page); data != nil || err != nil {

@@ -103,12 +103,14 @@ func (f *Files) truncateAtRank(o *op.Op, in *inode.Inode, r *wire.Request) (*req
 			r.Release = append(r.Release, *f.Caps.NewUpdate(in))
 		}
 	}
-	if f.Caps.FlushDirty(in); r.Attr.Size > in.Attr.Size {
+	f.Caps.FlushDirty(in)
+	if r.Attr.Size > in.Attr.Size {
 		r.Set |= wire.SetSparse
 	}
 	size := r.Attr.Size
 	cl, err := f.sendTruncate(o, in, r)
-	if in.Blocks.Forget(); err == nil {
+	in.Blocks.Forget()
+	if err == nil {
 		if cl == nil {
 			in.AssumeSize(size)
 		}
@@ -138,10 +140,12 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 		in.Changes.EndEarlyTruncate()
 		defer in.Save()
 		in.Blocks.Forget()
-		if in.Changed.Wake(); waiting {
+		in.Changed.Wake()
+		if waiting {
 			return
 		}
-		if cl.Release(); result != nil {
+		cl.Release()
+		if result != nil {
 			in.RevertSize(oldSize)
 			in.Fail(result)
 			f.Env.Log.Error().Err(result).Stringer("ino", in.Ino).Msg("a truncation failed after its reply: fsync and close say so")
@@ -150,7 +154,8 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 	for in.Changes.EarlyTruncate() && !in.Kernel.Draining() && err == nil {
 		err = o.Wait(cl.Reason(), in.Changed.Next())
 	}
-	if waiting = false; in.Changes.EarlyTruncate() {
+	waiting = false
+	if in.Changes.EarlyTruncate() {
 		return nil, err
 	}
 	return cl, result

@@ -50,7 +50,8 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	if err := f.Kernel.Write(o, h, data, off, fl); err != nil {
 		return err
 	}
-	if f.Usage.Moved(in, uid, o.PID, 0, len(data)); fl.Sync && !fl.FromMmap {
+	f.Usage.Moved(in, uid, o.PID, 0, len(data))
+	if fl.Sync && !fl.FromMmap {
 		return f.Fsync(o, h)
 	}
 	if in.Buffer != nil && !fl.FromMmap {
@@ -119,11 +120,13 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 	if !appends && f.Data.Budget.Max > 0 && in.Use.Stride.Wrote(r, buffers) {
 		f.Caps.Update(in)
 	}
-	if f.noteFootprint(h, r); appends {
+	f.noteFootprint(h, r)
+	if appends {
 		o.Reach(mountstate.Uncertain)
 	}
 	if buffers {
-		if f.Data.Accept(in, data, r.Off, room); appends && in.Use.Turn.Appended(r) {
+		f.Data.Accept(in, data, r.Off, room)
+		if appends && in.Use.Turn.Appended(r) {
 			f.Data.Flush(in) // hosts take turns
 		}
 		o.Reach(mountstate.Written)
@@ -136,7 +139,8 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		o.Reach(mountstate.Written)
 	}
 	in.Use.NoteWrite(f.Env.Now())
-	if in.EndWrite(); life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq() == losses {
+	in.EndWrite()
+	if life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq() == losses {
 		return false, nil // the file was reclaimed, and writing in place twice does no harm
 	}
 	return true, err

@@ -84,7 +84,8 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 			cl.SavedUnlock = l.Env.State.Locks.Add(heldlocks.Record(in.Ino, &unlock))
 		}
 	}
-	if l.Requests.Start(cl, in); lk.Wait {
+	l.Requests.Start(cl, in)
+	if lk.Wait {
 		o.Blocked(cl.Reason(), func() {
 			select {
 			case <-cl.Done:
@@ -132,7 +133,8 @@ func (l *Locks) Unlock(ino wire.Ino, in *inode.Inode, lk wire.FileLock) {
 		saved = l.Env.State.Locks.Add(heldlocks.Record(ino, &lk))
 	}
 	cl := l.NewCall(&wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: lk}, in)
-	if cl.SavedUnlock = saved; in != nil {
+	cl.SavedUnlock = saved
+	if in != nil {
 		cl.Req.UID = in.LockUID
 	}
 	l.mu.Lock()
@@ -190,7 +192,8 @@ func (l *Locks) OnProbe(s *session.Session, m *wire.LockProbe) {
 		}
 		o := l.Env.Begin(&op.Caller{Op: "lock probe", Ino: m.Ino})
 		defer o.End()
-		if l.Inodes.Lock(o, m.Ino); l.awaitUnlocks(o, m.Ino) == nil && link == s.LinkGen {
+		l.Inodes.Lock(o, m.Ino)
+		if l.awaitUnlocks(o, m.Ino) == nil && link == s.LinkGen {
 			s.Send(&wire.LockProbeAck{Seq: m.Seq})
 		}
 	}()

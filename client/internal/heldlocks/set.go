@@ -167,7 +167,8 @@ func (s *Set) delete(h *held) {
 	if h.Type == wire.LockWrite {
 		s.writes--
 	}
-	if s.tree.Delete(h); s.tree.Len() == 0 {
+	s.tree.Delete(h)
+	if s.tree.Len() == 0 {
 		s.tree.Clear(true)
 		s.tree = nil
 	}
@@ -188,7 +189,8 @@ func (s *Set) Weaken(m Mirror, l wire.FileLock) (lost []wire.FileLock) {
 		}
 	}
 	for _, part := range lost {
-		if part.Type = l.Type; l.Flock {
+		part.Type = l.Type
+		if l.Flock {
 			part.Type = wire.LockUnlock
 		}
 		s.Grant(m, part)

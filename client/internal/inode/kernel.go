@@ -32,7 +32,8 @@ func Trust(e *Entry, ttl, now int64) { e.TTL, e.at = time.Duration(ttl), now }
 // Peek returns the cached attributes for a reply from which the kernel learns nothing.
 func (in *Inode) Peek() Attr {
 	a, exact := Attr{Attr: in.Attr, Ino: in.Ino}, true
-	switch a.Size = in.StatSize(); {
+	a.Size = in.StatSize()
+	switch {
 	case in.IsDir():
 		a.Blocks = 8
 	case in.IsFile():

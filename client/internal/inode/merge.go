@@ -75,10 +75,12 @@ func (in *Inode) hideOutdated(st *wire.InodeStat) {
 	if in.Changes.Async() == 0 {
 		return
 	}
-	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() || in.Changes.AsyncTruncate() {
+	st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false
+	if in.IsDir() || in.Changes.AsyncTruncate() {
 		st.Valid = 0
 	}
-	if st.Embedded = st.Embedded && in.Embedded; st.TimeSeq < in.TimeSeq {
+	st.Embedded = st.Embedded && in.Embedded
+	if st.TimeSeq < in.TimeSeq {
 		st.Attr.Atime, st.Attr.Mtime, st.TimeSeq = in.Attr.Atime, in.Attr.Mtime, in.TimeSeq
 	}
 	if in.Quota.Unlinked() {
@@ -125,7 +127,8 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 		a.Size = m.Size
 		in.Blocks.Forget()
 	}
-	switch a.Sparse = a.Sparse && ours || m.Sparse; {
+	a.Sparse = a.Sparse && ours || m.Sparse
+	switch {
 	case !ours:
 		a.Atime, a.Mtime, in.TimeSeq = m.Atime, m.Mtime, st.TimeSeq
 	case st.TimeSeq == in.TimeSeq: // otherwise the client has set them since

@@ -81,7 +81,8 @@ func TestAWriteEndsAFuture(t *testing.T) {
 		in := &Inode{table: newTable(), TimeSeq: 2}
 		in.Cap.Apply(&wire.Cap{ID: 1, Pending: x.bits}, false)
 		in.Attr.Mtime, in.Attr.Ctime = future, x.ctime
-		if in.touch(now); in.Attr.Mtime != x.want || in.TimeSeq != x.seq || in.Attr.Ctime != wire.MaxTime(now, x.ctime) {
+		in.touch(now)
+		if in.Attr.Mtime != x.want || in.TimeSeq != x.seq || in.Attr.Ctime != wire.MaxTime(now, x.ctime) {
 			t.Errorf("%+v: mtime %v, ctime %v, seq %d", x, in.Attr.Mtime, in.Attr.Ctime, in.TimeSeq)
 		}
 	}
@@ -107,7 +108,8 @@ func TestALateMtimeUndoesNoSetTimes(t *testing.T) {
 		in.Attr.Mode, in.Attr.Mtime, in.Attr.Ctime = 0o100644, at(7), at(50)
 		in.WroteLate(at(100))
 		in.Merge(&wire.InodeStat{Valid: wire.MaskFile, TimeSeq: x.seq, Attr: wire.Attr{Mtime: at(x.mtime), Ctime: at(x.ctime)}})
-		if in.ApplyLateTime(); in.Attr.Mtime != at(x.want) || in.Attr.Ctime != at(max(100, x.ctime)) {
+		in.ApplyLateTime()
+		if in.Attr.Mtime != at(x.want) || in.Attr.Ctime != at(max(100, x.ctime)) {
 			t.Errorf("%s: mtime %d, ctime %d, want %d", x.name, in.Attr.Mtime.Sec, in.Attr.Ctime.Sec, x.want)
 		}
 	}

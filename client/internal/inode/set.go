@@ -56,7 +56,8 @@ func (s *Set) Each(o *op.Op) iter.Seq[*Inode] {
 		for _, in := range s.Members() {
 			mark := in.Lock(o)
 			more := !s.Has(in) || yield(in)
-			if o.Unlock(mark); !more {
+			o.Unlock(mark)
+			if !more {
 				return
 			}
 		}

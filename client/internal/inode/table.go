@@ -192,7 +192,8 @@ func (t *Table) LockEntry(o *op.Op, dir *Inode, name string) (in *Inode, ino wir
 	for {
 		gaps := o.Gaps()
 		ino, known = dir.Entry(name)
-		if in = t.Lock(o, ino); gaps == o.Gaps() {
+		in = t.Lock(o, ino)
+		if gaps == o.Gaps() {
 			return in, ino, known
 		}
 	}
@@ -229,7 +230,8 @@ func (t *Table) Remove(in *Inode) {
 			t.parts.remove(p.Ino)
 		}
 	}
-	if t.Tickets.Forget(in.Ino); in.Clone || in.Keep != nil {
+	t.Tickets.Forget(in.Ino)
+	if in.Clone || in.Keep != nil {
 		t.Snapshots.Forget(in.Ino)
 	}
 	in.removed = true
@@ -258,7 +260,8 @@ func (in *Inode) Path() string {
 
 // Ref keeps in cached until Unref.
 func (in *Inode) Ref() {
-	if in.refs++; in.list != nil && in.list.OnlyUnused {
+	in.refs++
+	if in.list != nil && in.list.OnlyUnused {
 		in.unlist()
 	}
 }

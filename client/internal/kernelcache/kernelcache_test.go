@@ -35,7 +35,8 @@ func (k *kernel) TookIn([]uint32, time.Duration) []uint32 { return nil }
 func (k *kernel) Policy() kernelcache.Policy              { return k.policy }
 
 func (k *kernel) DropPages(ino wire.Ino, _, _ uint64) {
-	if k.Pages(ino); k.dropped != nil {
+	k.Pages(ino)
+	if k.dropped != nil {
 		k.dropped()
 	}
 }

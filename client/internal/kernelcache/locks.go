@@ -124,7 +124,8 @@ func (c *Cache) awaitDrops(o *op.Op, drops map[*inode.Inode]*staleDrop) error {
 		for drop.done.Err() == nil {
 			patience, stop := context.WithTimeout(context.Background(), lockPatience)
 			err := awaitEither(o, in, drop.done, patience)
-			if stop(); err != nil {
+			stop()
+			if err != nil {
 				return err
 			}
 			isNew := func(r extent.Range) bool { return !slices.Contains(drop.except, r) }
@@ -165,7 +166,8 @@ func (c *Cache) refreshEnd(in *inode.Inode) *endRefresh {
 		all = &endRefreshes{}
 		c.ends[in] = all
 		in.Go("refresh end", func(o *op.Op) {
-			for o.SetExclusive(true); all.next != nil; all.running.end() {
+			o.SetExclusive(true)
+			for ; all.next != nil; all.running.end() {
 				all.running, all.next = all.next, nil
 				if err := c.refreshSize(o, in); err != nil && !errors.Is(err, op.ErrClosed) {
 					c.env.Log.Warn().Err(err).Stringer("ino", in.Ino).Msg("cannot refresh a file's end: an append may leave an old position")

@@ -184,7 +184,8 @@ func (c *Cache) Expire(o *op.Op, dir *inode.Inode, pass func(name string) bool) 
 			expired = c.expireNames(n, dir, names)
 		})
 		t.EndExpiry(names, threads, c.env.Now()+timeoutOf(n))
-		if dir.Changed.Wake(); !expired {
+		dir.Changed.Wake()
+		if !expired {
 			t.Stalled(c.env.Now())
 		}
 	})
@@ -359,7 +360,8 @@ func (c *Cache) Tick(o *op.Op) {
 			threads = slices.AppendSeq(threads, maps.Keys(pending[dir]))
 		}
 	}
-	if slices.Sort(threads); len(threads) > 0 {
+	slices.Sort(threads)
+	if len(threads) > 0 {
 		o.Unlocked(func() { threads = n.TookIn(slices.Compact(threads), 0) })
 	}
 	for dir := range c.inodes.Timed.Each(o) {

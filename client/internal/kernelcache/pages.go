@@ -125,7 +125,8 @@ func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 	in, k := h.Inode, &h.Inode.Kernel
 	turn := k.SyncsBegun()
 	data, err := c.readPages(o, h, r)
-	if c.noteHoles(o, in, data, r.Off); err != nil || uint64(len(data)) == r.Len() {
+	c.noteHoles(o, in, data, r.Off)
+	if err != nil || uint64(len(data)) == r.Len() {
 		return data, err
 	}
 	// The kernel takes where a reply ends for the end of the file, unless it has heard of another end

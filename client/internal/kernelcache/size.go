@@ -91,7 +91,8 @@ func (c *Cache) sync(o *op.Op, in *inode.Inode) (err error) {
 		default:
 			k.BeginSync(size)
 			o.Blocked(why, func() {
-				if n.Pages(in.Ino); size > 0 {
+				n.Pages(in.Ino)
+				if size > 0 {
 					n.Size(in.Ino, size)
 				}
 			})

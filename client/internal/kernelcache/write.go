@@ -139,7 +139,8 @@ func (c *Cache) checkPage(o *op.Op, m *inode.Mapping, r extent.Range, written []
 		return // unmounted
 	}
 	var cached []byte
-	switch o.Unlocked(func() { cached = pager.Peek(in.Ino, r.Off, len(written)) }); {
+	o.Unlocked(func() { cached = pager.Peek(in.Ino, r.Off, len(written)) })
+	switch {
 	case bytes.Equal(cached, written):
 		m.Bases.WrittenBack(r.Off, written)
 	case bytes.HasPrefix(written, cached):
@@ -207,7 +208,8 @@ func (c *Cache) writeChanges(o *op.Op, in *inode.Inode, off uint64, s objio.Span
 		}
 	}
 	defer data.Charge(in, s)()
-	for data.Cancel(room); writeback.MustPrecede(in, r); {
+	data.Cancel(room)
+	for writeback.MustPrecede(in, r) {
 		if err := data.AwaitProgress(o, in); err != nil {
 			return err
 		}
@@ -222,7 +224,8 @@ func (c *Cache) writeChanges(o *op.Op, in *inode.Inode, off uint64, s objio.Span
 		}
 		return res[0], nil
 	})
-	if in.Blocks.Forget(); err == nil {
+	in.Blocks.Forget()
+	if err == nil {
 		fileio.StoredPages(in, r)
 	}
 	return err

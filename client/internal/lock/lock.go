@@ -68,7 +68,8 @@ func (s *Stack) Acquire(m *Mount, exclusive bool) {
 // Suspend releases all locks until Resume takes them again.
 func (s *Stack) Suspend() {
 	leave(mountLevel)
-	if s.gaps++; s.exclusive {
+	s.gaps++
+	if s.exclusive {
 		s.mount.rw.Unlock()
 		return
 	}
@@ -78,7 +79,8 @@ func (s *Stack) Suspend() {
 
 // Resume ends Suspend.
 func (s *Stack) Resume() {
-	if enter(mountLevel); s.exclusive {
+	enter(mountLevel)
+	if s.exclusive {
 		s.mount.rw.Lock()
 		return
 	}
@@ -100,7 +102,8 @@ func (s *Stack) SetExclusive(exclusive bool) (was bool) {
 // are released meanwhile, which leaves a gap. An exclusive holder of Mount adds nothing.
 func (s *Stack) Lock(l *Inode) (mark int) {
 	check(inodeLevel)
-	if mark = len(s.inodes); s.TryLock(l) {
+	mark = len(s.inodes)
+	if s.TryLock(l) {
 		return mark
 	}
 	if !slices.ContainsFunc(s.inodes, func(held *Inode) bool { return held.order > l.order }) {

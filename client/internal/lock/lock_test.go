@@ -39,7 +39,8 @@ func TestInodesLockedInAnyOrderExcludeEachOther(t *testing.T) {
 			}
 		})
 	}
-	if wg.Wait(); counts[0]+counts[1]+counts[2]+counts[3] != 8*200*3 {
+	wg.Wait()
+	if counts[0]+counts[1]+counts[2]+counts[3] != 8*200*3 {
 		t.Errorf("counts %v", counts)
 	}
 }

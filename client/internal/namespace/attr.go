@@ -126,7 +126,8 @@ func (n *Namespace) ChangeXattr(o *op.Op, in *inode.Inode, r *wire.Request) erro
 		return err
 	}
 	cl, err := n.Permit.AsOwner(o, in, r)
-	if cl.Release(); err == nil && (cl.Reply.Target == nil || !cl.Reply.Target.HasXattrs) {
+	cl.Release()
+	if err == nil && (cl.Reply.Target == nil || !cl.Reply.Target.HasXattrs) {
 		in.MarkStale(wire.MaskXattr | wire.MaskAuth)
 	}
 	return err

@@ -32,7 +32,8 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 	name, newName := r.Name, r.NewName
 	cl, err := n.Changes.Change(o, r)
 	err = finish(cl, err)
-	if cl.Release(); errors.Is(err, op.ErrInterrupted) {
+	cl.Release()
+	if errors.Is(err, op.ErrInterrupted) {
 		// The kernel goes on with the old names, while the change may still take effect. The rank revokes
 		// nothing from the author of a change, so the names expire now and get no timeout until the reply.
 		n.Kernel.Expire(o, dir, timeouts.Only(name, newName))
@@ -249,7 +250,8 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 	case !unused.Holds(new(in.Attr)):
 		return syscall.ECANCELED
 	}
-	if unused.AgedCap = 0; n.Env.Now()-r.capSince > 2*in.At.Validity {
+	unused.AgedCap = 0
+	if n.Env.Now()-r.capSince > 2*in.At.Validity {
 		unused.AgedCap = r.capID
 	}
 	err := n.remove(o, dir, dir, &wire.Request{Op: wire.OpUnlink, Ino: r.Dir, Name: r.Name,

@@ -69,7 +69,8 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 	} else {
 		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpLookup, Ino: dir.Ino, Name: name, Flags: n.Walk.Flag(dir)})
 		defer cl.Release()
-		if in = nil; err != syscall.ENOENT {
+		in = nil
+		if err != syscall.ENOENT {
 			if err != nil || cl.Target == nil {
 				return e, cmp.Or(err, error(syscall.EIO))
 			}
@@ -128,7 +129,8 @@ func (n *Namespace) Entry(o *op.Op, in *inode.Inode) (inode.Entry, error) {
 func (n *Namespace) ByNumber(o *op.Op, ino wire.Ino, name string) (inode.Entry, error) {
 	r := &wire.Request{Op: wire.OpLookup, Ino: ino, Name: name}
 	if root := n.Inodes.Root; root.Ino != wire.RootIno {
-		if r.Other = root.Ino; ino == root.Ino {
+		r.Other = root.Ino
+		if ino == root.Ino {
 			root.Lock(o)
 			return n.Entry(o, root) // nothing is above the root of a mount
 		}
@@ -147,7 +149,8 @@ func (n *Namespace) Rows(o *op.Op, h *inode.Handle, cookie uint64) (rows []wire.
 	if err := n.Walk.AwaitListing(o, dir); err != nil {
 		return nil, false, err
 	}
-	if dir.Dir.UsedAt = n.Env.Now(); cookie == 0 {
+	dir.Dir.UsedAt = n.Env.Now()
+	if cookie == 0 {
 		n.Walk.Listing(o, dir)
 	}
 	if rows, end, err = n.rows(o, h, cookie); end && !h.Listed {
@@ -182,7 +185,8 @@ func (n *Namespace) readPage(o *op.Op, dir *inode.Inode, after uint64) (p dentry
 	for first := true; ; first = false {
 		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows,
 			Flags: n.Walk.Flag(dir)})
-		if cl.Release(); err != nil {
+		cl.Release()
+		if err != nil {
 			return p, err
 		}
 		if first {
@@ -191,11 +195,13 @@ func (n *Namespace) readPage(o *op.Op, dir *inode.Inode, after uint64) (p dentry
 			p.Age = dentry.Age{} // a name may have come to a part that was passed
 		}
 		partEnd := cl.Req.PartEnd // as it was asked for: what is known of the part may be newer by now
-		if p.Rows = cl.Reply.Entries; partEnd == 0 || !cl.Reply.End || partEnd > wire.MaxCookie {
+		p.Rows = cl.Reply.Entries
+		if partEnd == 0 || !cl.Reply.End || partEnd > wire.MaxCookie {
 			p.End = cl.Reply.End
 			return p, nil
 		}
-		if after = partEnd - 1; len(p.Rows) > 0 {
+		after = partEnd - 1
+		if len(p.Rows) > 0 {
 			p.On = after
 			return p, nil
 		}

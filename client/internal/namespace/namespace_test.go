@@ -69,7 +69,8 @@ func TestListingIsCachedOnlyIfFsLastedThroughout(t *testing.T) {
 				})
 				w.Reply(w.Asked(wire.OpReaddir), wire.Reply{End: cookie > 0,
 					Entries: []wire.DirEntry{{Name: fmt.Sprint(cookie), Ino: 7, Cookie: cookie + 10}}})
-				if x.Ends(nil); !lasts && cookie == 0 {
+				x.Ends(nil)
+				if !lasts && cookie == 0 {
 					w.Grant(w.Root, caps.Pin)
 					w.Grant(w.Root, ct.Shared)
 				}

@@ -126,7 +126,8 @@ type Batch struct {
 // NewBatch returns a batch of n operations.
 func NewBatch(n int) *Batch {
 	b := &Batch{Done: make(chan struct{})}
-	if b.left.Store(int32(n)); n == 0 {
+	b.left.Store(int32(n))
+	if n == 0 {
 		close(b.Done)
 	}
 	return b

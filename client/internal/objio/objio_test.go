@@ -89,10 +89,12 @@ func TestBatchOutlivesAKilledCaller(t *testing.T) {
 	close(cancel)
 	var pending []Done
 	b, err := call(&op.Caller{Cancel: cancel}, func(_ wire.ObjectID, _ wire.Epoch, done Done) { pending = append(pending, done) })
-	if pending[0](0, nil, nil); err != op.ErrInterrupted || op.Fired(b.Done) {
+	pending[0](0, nil, nil)
+	if err != op.ErrInterrupted || op.Fired(b.Done) {
 		t.Fatalf("error %v, ended: %v", err, op.Fired(b.Done))
 	}
-	if pending[1](0, nil, nil); !op.Fired(b.Done) || b.Failed() {
+	pending[1](0, nil, nil)
+	if !op.Fired(b.Done) || b.Failed() {
 		t.Error("the batch has not ended well")
 	}
 }

@@ -75,7 +75,8 @@ func (e *Env) BeginExclusive(k *Caller) *Op { return e.begin(k, true) }
 
 func (e *Env) begin(k *Caller, exclusive bool) *Op {
 	o := spare.Get().(*Op)
-	if o.env = e; k != nil {
+	o.env = e
+	if k != nil {
 		o.Caller = *k
 	}
 	o.Acquire(&e.mount, exclusive)

@@ -104,7 +104,8 @@ func TestSlowWaitsAreRecordedUnlessAnApplicationIsWaitedFor(t *testing.T) {
 func TestEventWakesOnlyEarlierWaiters(t *testing.T) {
 	var e Event
 	first, second := e.Next(), e.Next()
-	if e.Wake(); !Fired(first) || !Fired(second) || e.Awaited() || Fired(e.Next()) {
+	e.Wake()
+	if !Fired(first) || !Fired(second) || e.Awaited() || Fired(e.Next()) {
 		t.Error("Wake must end the two waits before it, and no later one")
 	}
 }

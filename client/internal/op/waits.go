@@ -117,7 +117,8 @@ func (w *Waits) remove(o *Op) {
 	x := o.waiting.Waiter
 	d := time.Since(x.Since)
 	w.mu.Lock()
-	if w.list.Remove(&o.waiting); !o.Background {
+	w.list.Remove(&o.waiting)
+	if !o.Background {
 		w.took[x.Why.Kind].Add(int64(d))
 	}
 	w.mu.Unlock()

@@ -103,7 +103,8 @@ func (p *Pacer) Tick() {
 func (a *account) setLimit(now int64, r Resource, limit uint64) {
 	switch m := a.meters[r]; {
 	case m != nil:
-		if m.limit = limit; limit == 0 {
+		m.limit = limit
+		if limit == 0 {
 			a.meters[r] = nil
 		}
 	case limit != 0:
@@ -170,7 +171,8 @@ func (p *Pacer) admit(k *op.Caller, r Resource, locksPages bool) (err error) {
 	for _, d := range p.debts(r) {
 		o := p.Env.Begin(k)
 		o.Blocked(op.Reason{Kind: op.ForRate, Limit: &d}, func() { err = p.await(o, d, locksPages) })
-		if o.End(); err != nil {
+		o.End()
+		if err != nil {
 			break
 		}
 	}

@@ -45,7 +45,8 @@ func TestWhatEndsAWait(t *testing.T) {
 			}
 		}
 		p.SetRoot("volumes/web2")
-		if waits("another volume", false, 0); mons.calls.Load() != 0 {
+		waits("another volume", false, 0)
+		if mons.calls.Load() != 0 {
 			t.Error("a mount without a limit has sent a report")
 		}
 		p.SetRoot("volumes/web/logs")

@@ -57,10 +57,12 @@ func TestDropKeepsPagesThatWereReadMeanwhile(t *testing.T) {
 		t.Error("a chunk must be current in its own epoch only")
 	}
 	f.Read(PageSize, PageSize, nil, 0, 7)
-	if ch.Drop(clock); f.Covers(0, one) || !f.Covers(PageSize, one) {
+	ch.Drop(clock)
+	if f.Covers(0, one) || !f.Covers(PageSize, one) {
 		t.Error("want only the base of the second page")
 	}
-	if f.Clear(); cache.Bytes() != 0 || cache.Oldest() != nil {
+	f.Clear()
+	if cache.Bytes() != 0 || cache.Oldest() != nil {
 		t.Errorf("%d bytes are left", cache.Bytes())
 	}
 }

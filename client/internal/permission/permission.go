@@ -226,7 +226,8 @@ func (c *Checker) AsOwner(o *op.Op, in *inode.Inode, r *wire.Request) (*request.
 		}
 		conditional := try.Expect != nil
 		cl, err := c.Change(o, try)
-		if o.UID = caller; !conditional || !errors.Is(err, ErrUnexpected) {
+		o.UID = caller
+		if !conditional || !errors.Is(err, ErrUnexpected) {
 			return cl, err
 		}
 		cl.Release()

@@ -33,7 +33,8 @@ func TestStickyDirectoryGoesByTheCurrentOwner(t *testing.T) {
 			r := &wire.Request{Op: wire.OpUnlink, Name: "a"}
 			x := w.Go(w.Root, func(o *op.Op) error { return c.Removal(o, w.Root, w.Root, r, false) })
 			w.Reply(w.Asked(wire.OpLookup), wire.Reply{Target: owned(7, owner, 0o666)})
-			if x.Ends(want); want == nil {
+			x.Ends(want)
+			if want == nil {
 				ct.Equal(w, "condition", r.Expect, &wire.Expect{Name: new(wire.Ino(7))})
 			}
 		})

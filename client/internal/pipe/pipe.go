@@ -40,7 +40,8 @@ func (p *Meter) End(bytes int, began, now int64, alone bool) {
 	} else if alone {
 		p.latency += (min(took, 2*p.latency) - p.latency) / 4
 	}
-	if p.bytes += int64(bytes); now-p.since >= max(p.latency, minInterval) {
+	p.bytes += int64(bytes)
+	if now-p.since >= max(p.latency, minInterval) {
 		p.rate = max(float64(p.bytes)/float64(now-p.since), p.rate*15/16)
 		p.since, p.bytes = now, 0
 	}

@@ -31,7 +31,8 @@ func (w *Walker) list(o *op.Op, dir *inode.Inode) {
 	var cursor dentry.Cursor
 	for after := uint64(0); w.calm(dir); {
 		cl := w.ask(o, dir, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows})
-		if cl.Release(); cl == nil || cl.Req.PartEnd != 0 {
+		cl.Release()
+		if cl == nil || cl.Req.PartEnd != 0 {
 			return
 		}
 		page := dentry.Page{Rows: cl.Reply.Entries, From: after, End: cl.Reply.End, Age: cl.Age}
@@ -96,7 +97,8 @@ func advance(o *op.Op, rows []wire.DirEntry, at *prefetchstate.Cursor, typ uint3
 	for mark := o.Mark(); at.Next() < len(rows); at.Advance() {
 		row := &rows[at.Next()]
 		more := row.Mode&syscall.S_IFMT != typ || fetch(row)
-		if o.Unlock(mark); !more {
+		o.Unlock(mark)
+		if !more {
 			return
 		}
 	}
@@ -137,7 +139,8 @@ func (w *Walker) fetchDir(o *op.Op, parent *inode.Inode, row *wire.DirEntry) boo
 	parent.Go("prefetch", func(o *op.Op) {
 		cl := w.ask(o, parent, &wire.Request{Op: wire.OpLookup, Ino: parent.Ino, Name: row.Name})
 		defer cl.Release()
-		if w.rows.settle(dirCost, 0); cl != nil && cl.Target != nil {
+		w.rows.settle(dirCost, 0)
+		if cl != nil && cl.Target != nil {
 			w.startListing(cl.Target)
 		}
 	})

@@ -113,7 +113,8 @@ func (w *Walker) Found(dir *inode.Inode) { w.used(dir, 1) }
 
 // Listed follows when a program has got the last rows of dir.
 func (w *Walker) Listed(o *op.Op, dir *inode.Inode) {
-	if w.used(dir, dir.Guess.Amount()); w.listings.add(w.inodes.Env.Now()) {
+	w.used(dir, dir.Guess.Amount())
+	if w.listings.add(w.inodes.Env.Now()) {
 		w.runAhead(dir, false)
 		w.inodes.Visit(o, dir.Location().Parent, func(parent *inode.Inode) { w.runAhead(parent, false) })
 	}
@@ -121,7 +122,8 @@ func (w *Walker) Listed(o *op.Op, dir *inode.Inode) {
 
 // Opened follows the first open of a file, for reading. asked: that needed a request.
 func (w *Walker) Opened(o *op.Op, in *inode.Inode, asked bool) {
-	if w.used(in, in.Guess.Amount()); w.opens.add(w.inodes.Env.Now()) {
+	w.used(in, in.Guess.Amount())
+	if w.opens.add(w.inodes.Env.Now()) {
 		w.inodes.Visit(o, in.Location().Parent, func(dir *inode.Inode) {
 			if !asked {
 				w.used(dir, 1)

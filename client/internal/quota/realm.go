@@ -124,7 +124,8 @@ func (q *Quotas) chain(ino wire.Ino, s scope) (limited []*realm, stale *realm) {
 		if !q.trusts(r.gen, r.at) {
 			return limited, r
 		}
-		if ino = r.parent; s.includes(r) {
+		ino = r.parent
+		if s.includes(r) {
 			limited = append(limited, r)
 		}
 		for _, owner := range s.ownersIn(r) {
@@ -154,7 +155,8 @@ func (q *Quotas) of(o *op.Op, in *inode.Inode, s scope) ([]*realm, error) {
 	}
 	q.mu.Lock()
 	limited, known := q.cached(in, s)
-	if q.mu.Unlock(); known {
+	q.mu.Unlock()
+	if known {
 		return limited, nil
 	}
 	defer o.SetExclusive(o.SetExclusive(true))

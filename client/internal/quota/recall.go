@@ -38,7 +38,8 @@ func (q *Quotas) Join(in *inode.Inode, uncounted bool) {
 	if in.Quota.Realm() == 0 || !q.mayBeInUse(in) {
 		return
 	}
-	if in.Activate(); !in.At.IsOpen() { // recalls and ticks look for it there
+	in.Activate()
+	if !in.At.IsOpen() { // recalls and ticks look for it there
 		return
 	}
 	q.mu.Lock()
@@ -47,7 +48,8 @@ func (q *Quotas) Join(in *inode.Inode, uncounted bool) {
 	if stale != nil {
 		limited = append(limited, stale)
 	}
-	if q.join(limited, uncounted); stale != nil || !q.trusts(in.Quota.Gen(), in.At) {
+	q.join(limited, uncounted)
+	if stale != nil || !q.trusts(in.Quota.Gen(), in.At) {
 		q.joinSoon(in)
 	}
 }
@@ -105,14 +107,16 @@ func (q *Quotas) OnRecall(s *session.Session, m *wire.QuotaRecall) {
 	r, link := q.realm(key{m.Ino, m.Owner}), s.LinkGen
 	release := &wire.QuotaRelease{Ino: m.Ino, Owner: m.Owner, Seq: m.Seq, Busy: r.busy}
 	if !m.Poll {
-		if r.allowance = (wire.QuotaAmount{}); r.releasing != nil && r.releasing.Seq == m.Seq {
+		r.allowance = (wire.QuotaAmount{})
+		if r.releasing != nil && r.releasing.Seq == m.Seq {
 			return // repeated
 		}
 		r.releasing, r.joined = release, false
 	}
 	go q.Env.Exclusively(func(o *op.Op) {
 		var err error
-		if o.Op, o.Ino = "quota recall", m.Ino; m.Seq == 0 {
+		o.Op, o.Ino = "quota recall", m.Ino
+		if m.Seq == 0 {
 			err = q.follow(o, r)
 		} else if !m.Poll {
 			err = q.flush(o, r, release)

@@ -69,7 +69,8 @@ func (ch *Chunk) release() {
 	if ch.refs.Add(-1) > 0 {
 		return
 	}
-	if ch.cache.memory.Add(-chunkMemory(ch.Range)); ch.Pooled {
+	ch.cache.memory.Add(-chunkMemory(ch.Range))
+	if ch.Pooled {
 		msgr.Recycle(ch.data)
 	}
 }

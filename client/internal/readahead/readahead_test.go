@@ -111,7 +111,8 @@ func TestWhatOutdatesAChunk(t *testing.T) {
 		r.readUpTo(4 * step)
 		c.change(r)
 		r.fetched = nil
-		if r.read(step, nil); len(r.fetched) != c.fetches {
+		r.read(step, nil)
+		if len(r.fetched) != c.fetches {
 			t.Errorf("%s: fetched %v", name, r.fetched)
 		}
 	}
@@ -133,10 +134,12 @@ func TestLoanKeepsItsChunkUntilItIsReturned(t *testing.T) {
 	r, loan := newReader(t), &Loan{}
 	r.readUpTo(step)
 	r.read(step, loan)
-	if r.cache.Drop(r.file, extent.Whole, 0); r.cache.memory.Load() < step {
+	r.cache.Drop(r.file, extent.Whole, 0)
+	if r.cache.memory.Load() < step {
 		t.Error("the chunk was released during the loan")
 	}
-	if loan.Return(); r.cache.memory.Load() != 0 {
+	loan.Return()
+	if r.cache.memory.Load() != 0 {
 		t.Errorf("%d bytes are still in use", r.cache.memory.Load())
 	}
 }
@@ -159,7 +162,8 @@ func TestManyStreamsDoNotEvictEachOthersReadAhead(t *testing.T) {
 	r := newReader(t)
 	files, handles := make([]*File, streams), make([]Stream, streams)
 	var fetched uint64
-	for r.Size, r.Range = size, extent.At(0, 2*step); r.Off < size; r.Range = extent.At(r.End, 2*step) {
+	r.Size, r.Range = size, extent.At(0, 2*step)
+	for ; r.Off < size; r.Range = extent.At(r.End, 2*step) {
 		for i := range streams {
 			p := r.cache.Plan(&files[i], &handles[i], &r.Read)
 			for _, ch := range p.Fetches {

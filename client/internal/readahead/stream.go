@@ -123,12 +123,14 @@ func (c *Cache) Plan(file **File, s *Stream, r *Read) (p Plan) {
 		c.lru.Remove(ch)
 		c.lru.Add(ch)
 		// The kernel keeps its pages, and a long stream would only evict what is read again.
-		if ch.served, missing = ch.served+n, missing-n; ch.served >= ch.Len() && (r.Page || s.run > limit/2/streams) {
+		ch.served, missing = ch.served+n, missing-n
+		if ch.served >= ch.Len() && (r.Page || s.run > limit/2/streams) {
 			f.drop(ch.Range)
 		}
 	}
 	ahead.End = min(ahead.End, r.Size)
-	if p.Fetches = c.fill(p.Fetches, f, r, ahead); missing > 0 {
+	p.Fetches = c.fill(p.Fetches, f, r, ahead)
+	if missing > 0 {
 		p.Release()
 		p.Chunks = nil
 	}
@@ -165,7 +167,8 @@ func (c *Cache) fill(added []*Chunk, f *File, r *Read, want extent.Range) []*Chu
 		} else if i < j {
 			gap.End = f.chunks[i].Off
 		}
-		if want.Off = gap.End; r.Buffered(gap) {
+		want.Off = gap.End
+		if r.Buffered(gap) {
 			continue
 		}
 		ch := c.add(f, gap, r.Limit, r.Now)

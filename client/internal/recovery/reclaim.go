@@ -78,7 +78,8 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 
 func (r *reclaim) postpone(calls ...*session.Call) {
 	for _, cl := range calls {
-		if request.Of(cl).SavedUnlock = nil; cl.Reclaims {
+		request.Of(cl).SavedUnlock = nil
+		if cl.Reclaims {
 			cl.Fail(op.ErrLost)
 		} else {
 			r.postponed = append(r.postponed, request.Of(cl))
@@ -138,7 +139,8 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 		r.Kernel.Expire(o, dir, timeouts.Any)
 	}
 	close(r.forgotten)
-	if r.awaitRanks(o); r.over() {
+	r.awaitRanks(o)
+	if r.over() {
 		return
 	}
 	r.takeFlushes()
@@ -147,7 +149,8 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 			ch.settled = ch.applied() || r.replay(o, ch)
 		}
 	}
-	if r.restoreFiles(o); r.over() {
+	r.restoreFiles(o)
+	if r.over() {
 		return
 	}
 	r.end(o)
@@ -194,7 +197,8 @@ func (r *reclaim) takeFlushes() {
 			if _, applied := rank.applied[e.Tid]; applied || f == nil {
 				continue
 			}
-			if f.unstored, f.set = true, f.set|e.Flush.Set; len(e.Flush.Inline) > 0 {
+			f.unstored, f.set = true, f.set|e.Flush.Set
+			if len(e.Flush.Inline) > 0 {
 				f.data = slices.Insert(f.data, 0, extent.Extent{Data: e.Flush.Inline})
 			}
 		}
@@ -210,7 +214,8 @@ func (r *reclaim) ask(o *op.Op, req *wire.Request, then func()) error {
 		return op.ErrLost
 	}
 	cl := r.Requests.New(req)
-	if cl.Abandoned = true; req.Op == wire.OpSetlk {
+	cl.Abandoned = true
+	if req.Op == wire.OpSetlk {
 		cl = r.Locks.NewCall(req, nil)
 	}
 	record := cl.OnReply
@@ -233,13 +238,15 @@ func (r *reclaim) replay(o *op.Op, ch *strandedChange) bool {
 	if in == nil { // the rank had answered it, and its successor has lost it
 		return false
 	}
-	switch req.Flags, req.Expect = wire.ReqReclaim, nil; req.Op {
+	req.Flags, req.Expect = wire.ReqReclaim, nil
+	switch req.Op {
 	case wire.OpCreate:
 		req.Want, req.OpenFlags = 0, req.OpenFlags|syscall.O_EXCL
 	case wire.OpUnlink, wire.OpRmdir:
 		req.Expect = &wire.Expect{Name: new(in.Ino)}
 	case wire.OpRename:
-		if req.Expect = (&wire.Expect{Name: new(in.Ino), NewName: new(wire.Ino)}); replaced != nil {
+		req.Expect = (&wire.Expect{Name: new(in.Ino), NewName: new(wire.Ino)})
+		if replaced != nil {
 			*req.Expect.NewName = replaced.Ino
 			if !r.restore(o, r.files[in]) || r.Data.Settle(o, in) != nil || r.Data.Losses.TakeUnreported(o, in.Ino) != nil {
 				return false
@@ -272,7 +279,8 @@ func (r *reclaim) end(o *op.Op) {
 	r.takeFlushes()
 	emptied := map[string]bool{}
 	for _, f := range r.files {
-		if r.lose(f); f.lost && !f.deleted {
+		r.lose(f)
+		if f.lost && !f.deleted {
 			emptied[f.path] = true
 		}
 	}

@@ -158,7 +158,8 @@ func (r *Recovery) Evicted(o *op.Op, inherit bool) {
 		in.Dirty.Evicted()
 		in.Inline.EndSend()
 		in.Changes.Evicted()
-		if in.Save(); in.Kernel.Known() || in.Kernel.AttrsUntil() != 0 {
+		in.Save()
+		if in.Kernel.Known() || in.Kernel.AttrsUntil() != 0 {
 			trusted = append(trusted, in)
 			in.Kernel.VoidAttrs()
 		}

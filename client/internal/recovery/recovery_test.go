@@ -105,7 +105,8 @@ func TestUnansweredChangeRunsOnceAtMost(t *testing.T) {
 		run(t, func(w *ct.World) {
 			x := w.Go(nil, func(o *op.Op) error { return w.Requests.Run(o, &wire.Request{Op: wire.OpUnlink, Ino: 1, Name: "a"}) })
 			w.Asked(wire.OpUnlink)
-			if evict(w, c.next); c.again {
+			evict(w, c.next)
+			if c.again {
 				w.Reply(w.Asked(wire.OpUnlink), wire.Reply{})
 			}
 			w.AskedAll()

@@ -83,7 +83,8 @@ func (r *reclaim) reopen(o *op.Op, f *strandedFile) error {
 				r.rebuffer(f)
 			}
 		})
-		if in.Activate(); err != nil || !f.unstored {
+		in.Activate()
+		if err != nil || !f.unstored {
 			return err
 		}
 		o.Unlocked(func() { time.Sleep(pause) })

@@ -22,7 +22,8 @@ func (a *Applier) Apply(o *op.Op, cl *request.Call, x Inodes) {
 	if x.Dir2 != nil {
 		a.Caps.ApplyStat(s, x.Dir2, m.Dir2)
 	}
-	if cl.Target = x.Target; x.Target != nil {
+	cl.Target = x.Target
+	if x.Target != nil {
 		a.applyTarget(cl)
 	}
 	switch in := cl.Target; {
@@ -63,7 +64,8 @@ func (a *Applier) applyTarget(cl *request.Call) {
 		st.Valid |= cl.Req.Mask & wire.MaskFile
 	}
 	a.Caps.ApplyStat(cl.Session, in, st)
-	if in.Ref(); cl.Predates(in) {
+	in.Ref()
+	if cl.Predates(in) {
 		in.MarkStale(wire.MaskFile)
 	}
 }
@@ -71,7 +73,8 @@ func (a *Applier) applyTarget(cl *request.Call) {
 func (a *Applier) applyChange(cl *request.Call, dir, newDir *inode.Inode) {
 	switch r, m, in := cl.Req, cl.Reply, cl.Target; {
 	case r.Op == wire.OpUnlink || r.Op == wire.OpRmdir:
-		if a.changed(cl, dir, r.Name, 0, m.Lease); in != nil && r.Op == wire.OpRmdir {
+		a.changed(cl, dir, r.Name, 0, m.Lease)
+		if in != nil && r.Op == wire.OpRmdir {
 			in.DirRemoved()
 		}
 	case r.Op == wire.OpRename:
@@ -141,7 +144,8 @@ func (a *Applier) renamed(cl *request.Call, from, to *inode.Inode) {
 		target = 0
 	}
 	a.changed(cl, from, r.Name, target, nil)
-	if a.changed(cl, to, r.NewName, source, cl.Reply.Lease); !known {
+	a.changed(cl, to, r.NewName, source, cl.Reply.Lease)
+	if !known {
 		from.Dir.Names.Doubt(r.Name)
 		to.Dir.Names.Doubt(r.NewName)
 	}

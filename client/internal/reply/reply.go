@@ -59,7 +59,8 @@ func (a *Applier) lock(o *op.Op, r *wire.Request, m *wire.Reply) (x Inodes) {
 // Answered takes a reply.
 func (a *Applier) Answered(o *op.Op, cl *request.Call, m *wire.Reply) {
 	defer o.Unlock(o.Mark())
-	if a.ran(o, cl, m.Errno); cl.Reply != nil {
+	a.ran(o, cl, m.Errno)
+	if cl.Reply != nil {
 		// Its caller has long returned, but the caps are new. They are the first of a replayed create.
 		for _, st := range [...]*wire.InodeStat{m.Dir, m.Target} {
 			if st != nil && st.Cap != nil {
@@ -81,7 +82,8 @@ func (a *Applier) Complete(o *op.Op, cl *request.Call, m *wire.Reply) {
 		a.answerAsRemoved(cl.Req, m)
 	}
 	x := a.lock(o, cl.Req, m)
-	if cl.Reply = m; m.Delegation != nil && x.Target != nil {
+	cl.Reply = m
+	if m.Delegation != nil && x.Target != nil {
 		a.Delegated(cl.Session, x.Target, m)
 	}
 	a.Apply(o, cl, x)
@@ -171,7 +173,8 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 		in.Unref()
 		o.Unlock(mark)
 	}
-	if cl.Awaits = [4]*inode.Inode{}; errno != 0 {
+	cl.Awaits = [4]*inode.Inode{}
+	if errno != 0 {
 		a.Env.Log.Error().Stringer("op", cl.Req.Op).Stringer("ino", cl.Req.Ino).Str("name", cl.Req.Name).
 			Err(syscall.Errno(errno)).Msg("the rank refused a change that was reported as done")
 	}
@@ -179,7 +182,8 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 
 // Settled notes that a request is durable, has failed, or belongs to an evicted session.
 func (a *Applier) Settled(o *op.Op, cl *request.Call, errno uint32) {
-	if a.ran(o, cl, errno); session.MakesFile(cl.Req.Op) {
+	a.ran(o, cl, errno)
+	if session.MakesFile(cl.Req.Op) {
 		a.Inodes.Visit(o, cl.Req.GivenIno, func(in *inode.Inode) {
 			if in.Changes.EndCreation(&cl.Call) {
 				a.Created(in)

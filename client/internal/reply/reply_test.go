@@ -73,7 +73,8 @@ func TestOwnChangeUpdatesTheNames(t *testing.T) {
 		{0, rename, ""},        // which they may be
 	} {
 		run(t, func(w *ct.World) {
-			if ask(w, wire.Request{Op: wire.OpLookup, Name: "a"}, found).Ends(nil); c.b != 0 {
+			ask(w, wire.Request{Op: wire.OpLookup, Name: "a"}, found).Ends(nil)
+			if c.b != 0 {
 				ask(w, wire.Request{Op: wire.OpLookup, Name: "b"}, wire.Reply{Target: ct.Stat(c.b, ct.Shared)}).Ends(nil)
 			}
 			ask(w, c.r, wire.Reply{}).Ends(nil)

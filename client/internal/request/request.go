@@ -131,7 +131,8 @@ func (s *Sender) StartOn(cl *Call, in *inode.Inode, to *session.Session, ino wir
 	}
 	if cl.Session != nil || cl.Req.Ino != ino { // the caller may still read its request
 		r := new(*cl.Req)
-		if r.Ino, r.PartEnd = ino, 0; cl.Session != nil {
+		r.Ino, r.PartEnd = ino, 0
+		if cl.Session != nil {
 			r.Release, r.Flags, r.WaitedUs = nil, r.Flags&session.KeptFlags, cl.WaitedUs(s.Env.Now())
 		}
 		if in != nil && in.HasParts() && in.Dir.Parts.Find(ino) != nil {
@@ -140,7 +141,8 @@ func (s *Sender) StartOn(cl *Call, in *inode.Inode, to *session.Session, ino wir
 		cl.Req = r
 	}
 	cl.Req.Flags |= wire.ReqParted
-	if cl.moves, cl.gen = s.moves.Load(), 0; in != nil && in.Dir != nil && in.HasFs() {
+	cl.moves, cl.gen = s.moves.Load(), 0
+	if in != nil && in.Dir != nil && in.HasFs() {
 		cl.gen = in.Dir.Names.Gen()
 	}
 	to.Start(&cl.Call)
@@ -183,7 +185,8 @@ func (cl *Call) abandon(o *op.Op) bool {
 	if op.Fired(cl.Done) {
 		return false
 	}
-	if cl.Abandoned, cl.Progress = true, nil; cl.OnAbandon != nil {
+	cl.Abandoned, cl.Progress = true, nil
+	if cl.OnAbandon != nil {
 		cl.OnAbandon()
 	}
 	return true
@@ -199,7 +202,8 @@ func (s *Sender) Do(o *op.Op, r *wire.Request) (*Call, error) {
 func (s *Sender) Ask(o *op.Op, r *wire.Request) (*wire.Reply, error) {
 	defer o.Unlock(o.Mark())
 	cl, err := s.Do(o, r)
-	if cl.Release(); err != nil {
+	cl.Release()
+	if err != nil {
 		return nil, err
 	}
 	return cl.Reply, nil

@@ -108,7 +108,8 @@ func (f *inFlight) oldest() wire.Tid {
 }
 
 func (f *inFlight) track(e *Entry) wire.Tid {
-	if f.lastTid++; e.unsafe() {
+	f.lastTid++
+	if e.unsafe() {
 		f.turns++
 	}
 	e.Tid, e.turn, f.kept = f.lastTid, f.turns, append(f.kept, e)
@@ -127,7 +128,8 @@ func (s *Session) drop(entries ...*Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range entries {
-		if e.dropped = true; e.Call != nil && e.Call.Async {
+		e.dropped = true
+		if e.Call != nil && e.Call.Async {
 			s.async--
 		}
 	}
@@ -186,14 +188,16 @@ func (s *Session) start(cl *Call) {
 		p.Rank, p.Tid = s.Rank, r.Tid
 		p.Stage = stage
 	}
-	if r.Oldest = s.oldest(); cl.Async {
+	r.Oldest = s.oldest()
+	if cl.Async {
 		s.async++
 		urgent = s.lingering.Add(1) >= asyncBatch
 		s.flushSoon()
 	}
 	if s.IsOpen() {
 		s.enqueueReleases(urgent) // a release must not follow a request that earns the cap anew
-		if s.enqueueRequest(r, urgent); cl.Cancelled {
+		s.enqueueRequest(r, urgent)
+		if cl.Cancelled {
 			s.enqueue(0, &wire.LockCancel{Tid: r.Tid, Ino: r.Ino, Lock: r.Lock}, true)
 		}
 	}
@@ -208,10 +212,12 @@ func (s *Session) SendUpdate(u *wire.CapUpdate, urgent bool) {
 		u.FlushTid = s.track(&Entry{Flush: u, unsent: !s.IsOpen()})
 		u = new(*u)
 	}
-	if u.Oldest = s.oldest(); !s.IsOpen() {
+	u.Oldest = s.oldest()
+	if !s.IsOpen() {
 		return
 	}
-	if s.enqueue(0, u, urgent); !urgent {
+	s.enqueue(0, u, urgent)
+	if !urgent {
 		s.flushSoon()
 	}
 	if u.Inline != nil {

@@ -25,7 +25,8 @@ func (r *receiver) Messages(batch []wire.Message) {
 	o := s.env.Begin(nil)
 	defer o.End()
 	for _, m := range batch {
-		if o.SetExclusive(!s.concernsFewInodes(m)); !s.concernsFewInodes(m) {
+		o.SetExclusive(!s.concernsFewInodes(m))
+		if !s.concernsFewInodes(m) {
 			o.SetExclusive(true) // a reclaim has begun in the gap
 		}
 		if r.gen != s.LinkGen {
@@ -118,7 +119,8 @@ func (s *Session) connect(o *op.Op, addr string, holder wire.Instance) *receiver
 		return nil
 	}
 	s.setLink(l)
-	switch s.life = life; {
+	s.life = life
+	switch {
 	case t.Resumer != nil:
 		s.State, s.openSent = Opening, s.env.Now()
 		t.Resumer.Ask(s)
@@ -154,10 +156,12 @@ func (s *Session) stay(o *op.Op, holder wire.Instance, r *receiver) {
 	}
 	l, evicted := s.setLink(nil), s.evicted
 	s.LinkGen++
-	if s.State, s.evicted = None, false; evicted && s.life == t.Life {
+	s.State, s.evicted = None, false
+	if evicted && s.life == t.Life {
 		t.Cache.Evicted(o, true)
 	}
-	if s.Changed.Wake(); l != nil {
+	s.Changed.Wake()
+	if l != nil {
 		o.Unlocked(l.Close)
 	}
 }

@@ -92,7 +92,8 @@ func (s *Session) Flush() {
 				s.env.Log.Debug().Err(err).Int32("rank", int32(s.Rank)).Msg("send to rank")
 			}
 		}
-		if clear(batch); urgent {
+		clear(batch)
+		if urgent {
 			link.Flush()
 		}
 		s.mu.Lock()

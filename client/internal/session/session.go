@@ -163,7 +163,8 @@ func (s *Session) onOpened(o *op.Op, m *wire.SessionOpened) {
 }
 
 func (s *Session) onReconnected(o *op.Op, m *wire.Reconnected) {
-	if s.set.RaiseBarrier(m.Barrier); !m.Known {
+	s.set.RaiseBarrier(m.Barrier)
+	if !m.Known {
 		s.env.Log.Warn().Int32("rank", int32(s.Rank)).Stringer("with", m.RankInstance).
 			Msg("the rank does not know this session any more")
 		s.evicted = true

@@ -21,7 +21,8 @@ func TestSkewIsWhatDelayCannotExplain(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var k Clock
-			if k.observe(wire.TimeOf(time.Now().Add(-c.readingAge)), 0, int64(c.roundTrip)); k.skew != c.want {
+			k.observe(wire.TimeOf(time.Now().Add(-c.readingAge)), 0, int64(c.roundTrip))
+			if k.skew != c.want {
 				t.Errorf("%+v: the skew is %v", c, k.skew)
 			}
 		})
@@ -52,7 +53,8 @@ func TestSessionThatOpensDuringCloseIsClosed(t *testing.T) {
 	s, link := newSession(Opening)
 	s.set.Closing = true
 	s.onOpened(nil, &wire.SessionOpened{})
-	if s.Flush(); len(link.sent) != 1 || link.sent[0].WireType() != wire.TSessionClose {
+	s.Flush()
+	if len(link.sent) != 1 || link.sent[0].WireType() != wire.TSessionClose {
 		t.Errorf("sent %v", link.sent)
 	}
 }

@@ -192,7 +192,8 @@ func (t *Set) Wake(all bool) {
 // inherit the ranks are asked what the old instance had got done. Calls wait until EndReclaim.
 func (t *Set) Restart(inherit bool) {
 	for _, s := range t.All() {
-		if s.previous = (wire.Instance{}); inherit {
+		s.previous = (wire.Instance{})
+		if inherit {
 			s.previous = t.Instance
 		}
 		s.Known, s.State, s.evicted, s.Valid, s.renewed, s.releases = false, None, false, 0, 0, nil
@@ -216,7 +217,8 @@ func (t *Set) TakeHeld() (held []*Call) {
 // EndReclaim lets calls start again, and returns those that were held back.
 func (t *Set) EndReclaim() []*Call {
 	close(t.Reclaim)
-	if t.Reclaim = nil; t.Env.State != nil {
+	t.Reclaim = nil
+	if t.Env.State != nil {
 		t.Env.State.Fenced = false
 	}
 	t.Wake(true)

@@ -151,7 +151,8 @@ func (c *cloneOp) list() (r objecter.Result, err error) {
 			return r, err
 		}
 		l, err := wire.DecodeListing(r.Ops, from, to)
-		if all.Next = min(all.Next, l.Next); err != nil {
+		all.Next = min(all.Next, l.Next)
+		if err != nil {
 			return r, err
 		}
 		for _, o := range l.Objects {

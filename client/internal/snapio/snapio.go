@@ -60,7 +60,8 @@ func (f *Files) change(ino wire.Ino, edit func(*file)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	x := f.byIno[ino]
-	if edit(&x); x.keep == nil && x.origins == nil {
+	edit(&x)
+	if x.keep == nil && x.origins == nil {
 		delete(f.byIno, ino)
 	} else {
 		f.byIno[ino] = x

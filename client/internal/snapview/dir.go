@@ -90,7 +90,8 @@ func (v *View) readAll(o *op.Op, snap *snapshot, dirs []*dirfrag, r wire.SnapReq
 				if err != nil {
 					return err
 				}
-				if next.After = m.Next; !m.More {
+				next.After = m.Next
+				if !m.More {
 					break
 				}
 			}
@@ -123,7 +124,8 @@ func (v *View) readFrags(o *op.Op, snap *snapshot, dirs []*dirfrag) error {
 		d.SnapHeader = m.Header
 		for _, e := range m.Entries {
 			f := &dirfrag{ino: e.Stat.Ino, ticket: e.Stat.Ticket, from: e.From}
-			if d.frags = append(d.frags, f); e.Remote {
+			d.frags = append(d.frags, f)
+			if e.Remote {
 				remote = append(remote, f)
 			}
 		}
@@ -158,7 +160,8 @@ func (v *View) child(o *op.Op, dir wire.Ino, name string) (*node, error) {
 	if err == nil && e == nil && wire.ValidName(name) {
 		err = v.readAll(o, up.snap, d.holders(wire.NameCookie(name)), wire.SnapRequest{Part: wire.SnapNamed, Name: name},
 			func(_ *dirfrag, m *wire.SnapReply) error {
-				if v.remember(up, m.Entries); len(m.Entries) > 0 {
+				v.remember(up, m.Entries)
+				if len(m.Entries) > 0 {
 					e = &m.Entries[0]
 				}
 				return nil
@@ -195,7 +198,8 @@ type page struct {
 // Rows returns the next rows after a cookie, or none at the end.
 func (v *View) Rows(o *op.Op, h *Handle, cookie uint64) (rows []wire.DirEntry, err error) {
 	const dots = 2
-	if cookie = max(cookie, dots); IsSnapDir(h.Inode.Ino) {
+	cookie = max(cookie, dots)
+	if IsSnapDir(h.Inode.Ino) {
 		m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: Live(h.Inode.Ino), Other: wire.SnapID(cookie - dots)})
 		for i := 0; err == nil && i < len(m.Snapshots); i++ {
 			s := &m.Snapshots[i]
@@ -220,7 +224,8 @@ func (v *View) Rows(o *op.Op, h *Handle, cookie uint64) (rows []wire.DirEntry, e
 		if err != nil {
 			return nil, err
 		}
-		if p = (&page{base: end, left: p.left, next: m.Next}); !m.More {
+		p = (&page{base: end, left: p.left, next: m.Next})
+		if !m.More {
 			p.left, p.next = p.left[1:], ""
 		}
 		for i, e := range m.Entries {

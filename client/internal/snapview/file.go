@@ -30,7 +30,8 @@ func (v *View) Open(o *op.Op, ino wire.Ino, flags uint32) (h *Handle, err error)
 	if flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != 0 {
 		return nil, syscall.EROFS
 	}
-	if h = v.NewHandle(ino); IsSnapDir(ino) {
+	h = v.NewHandle(ino)
+	if IsSnapDir(ino) {
 		h.Inode.Locate(Live(ino), wire.SnapDirName)
 	} else {
 		_, err = v.attach(o, h)

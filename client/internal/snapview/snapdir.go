@@ -152,7 +152,8 @@ func (v *View) Remove(o *op.Op, snapDir wire.Ino, name string) error {
 func (v *View) SetSchedule(o *op.Op, snapDir wire.Ino, text []byte) error {
 	var s wire.SnapSchedule
 	decoder := json.NewDecoder(bytes.NewReader(text))
-	if decoder.DisallowUnknownFields(); text != nil && (decoder.Decode(&s) != nil || s.EverySeconds == 0) {
+	decoder.DisallowUnknownFields()
+	if text != nil && (decoder.Decode(&s) != nil || s.EverySeconds == 0) {
 		return syscall.EINVAL
 	}
 	if (s.Protected || s.Expendable || s.Paused) && !v.Sessions.With(0).Speaks(wire.Level4) {
@@ -240,7 +241,8 @@ func (v *View) rootOf(o *op.Op, row wire.Snapshot, until int64) (*node, error) {
 	v.Sessions.RaiseBarrier(row.Barrier)
 	snap, at := &snapshot{id: row.ID, root: row.Root, created: row.Created}, place{parent: row.Root | snapio.SnapshotBit, name: row.Name}
 	if n := v.rootNode(&row); n != nil {
-		if snap = n.snap; row.Ticket == nil || n.stat().Ticket != nil && *row.Ticket == *n.stat().Ticket {
+		snap = n.snap
+		if row.Ticket == nil || n.stat().Ticket != nil && *row.Ticket == *n.stat().Ticket {
 			snap.trusted.Store(until)
 			return v.add(snap, nil, at, n.entry.Load()), nil
 		}

@@ -148,7 +148,8 @@ func (v *View) add(snap *snapshot, up *node, at place, e *wire.SnapEntry) *node 
 func (v *View) Count(ino wire.Ino, more, fewer uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if delete(v.restored, ino); v.nodes[ino] != nil {
+	delete(v.restored, ino)
+	if v.nodes[ino] != nil {
 		n := v.nodes[ino]
 		if n.refs = n.refs + more - min(fewer, n.refs+more); n.refs == 0 && n.opens == 0 {
 			delete(v.nodes, ino)

@@ -131,7 +131,8 @@ func (m *Mount) saveBases(in *inode.Inode) {
 	if r == nil || !r.Mapped {
 		return
 	}
-	if r.HasBases = false; r.Current && in.Cap.Pending().Has(caps.FileBuffer) {
+	r.HasBases = false
+	if r.Current && in.Cap.Pending().Has(caps.FileBuffer) {
 		return
 	}
 	for off, data := range in.Mapping.Bases.All {

@@ -44,7 +44,8 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 		in.Kernel.RestoreOpen()
 		in.Cap.Inherit(!in.IsDir())
 		in.Use.Rest()
-		if handles[saved.Handle] = h; in.Mapping != nil && in.Saved.Mapped {
+		handles[saved.Handle] = h
+		if in.Mapping != nil && in.Saved.Mapped {
 			in.Mapping.RestorePages()
 		}
 	}
@@ -78,7 +79,8 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 		for _, ino := range r.of(s).reply.Kept {
 			in := r.Inodes.Get(ino)
 			in.Kernel.PagesKept(in.Mapping.Bases.Clock() > 0)
-			if in.Mapping.NoteBaseless(); in.Saved.Dirty {
+			in.Mapping.NoteBaseless()
+			if in.Saved.Dirty {
 				unflushed[in] = in.Attr.Size
 			}
 		}

@@ -116,7 +116,8 @@ func TestSuccessorReportsWhatDiedWithItsPredecessor(t *testing.T) {
 			c.file.Ino, c.file.Lookups, c.file.Mode = 7, 1, syscall.S_IFREG
 			state.Inodes.Add(c.file)
 			h := resume(w, state, nil, wire.SessionResumed{Known: c.known})
-			if ct.Equal(w, fmt.Sprintf("%+v", c), h.TakeError(), c.want); c.known {
+			ct.Equal(w, fmt.Sprintf("%+v", c), h.TakeError(), c.want)
+			if c.known {
 				w.Noted()
 			} else {
 				w.Noted("evicted, inherit: false")

@@ -91,7 +91,8 @@ func (c *Cache) Renew(generation uint64, exchange Exchange) error {
 		if t.NextCA == generation {
 			continue
 		}
-		if inos, old = append(inos, ino), append(old, t); len(old) == batch {
+		inos, old = append(inos, ino), append(old, t)
+		if len(old) == batch {
 			if err := convert(); err != nil {
 				return err
 			}

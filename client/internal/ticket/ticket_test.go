@@ -22,7 +22,8 @@ func TestOnlyAKeyWithAPathSendsTickets(t *testing.T) {
 		if got := ticketOf(c, 7); got != want || ticketOf(c, 8) != nil {
 			t.Errorf("key %+v: the ticket is %v", id, got)
 		}
-		if c.Forget(7); ticketOf(c, 7) != nil {
+		c.Forget(7)
+		if ticketOf(c, 7) != nil {
 			t.Errorf("key %+v: the ticket was not forgotten", id)
 		}
 	}

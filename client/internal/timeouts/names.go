@@ -300,7 +300,8 @@ func (t *Names) lift(name string, now int64) carried {
 	}
 	for thread, r := range t.threads {
 		if r.name == name {
-			if delete(t.threads, thread); c.threads == nil {
+			delete(t.threads, thread)
+			if c.threads == nil {
 				c.threads = map[uint32]Reply{}
 			}
 			c.threads[thread] = r
@@ -326,7 +327,8 @@ func (t *Names) set(name string, c carried, now int64) {
 // whether a timeout has moved.
 func Move(from *Names, name string, to *Names, newName string, exchange bool, now int64) bool {
 	source, target := from.lift(name, now), to.lift(newName, now)
-	if to.set(newName, source, now); exchange {
+	to.set(newName, source, now)
+	if exchange {
 		from.set(name, target, now)
 	}
 	return source.until != 0 || exchange && target.until != 0

@@ -22,7 +22,8 @@ func TestExpiryWaitsOnlyForTheThreadsOfItsName(t *testing.T) {
 	d := abc()
 	for name, want := range map[string][]uint32{"a": {0}, "b": {1, 2}, "c": nil} {
 		names, threads := d.BeginExpiry(2, Only(name))
-		if slices.Sort(threads); !slices.Equal(names, []string{name}) || !slices.Equal(threads, want) {
+		slices.Sort(threads)
+		if !slices.Equal(names, []string{name}) || !slices.Equal(threads, want) {
 			t.Errorf("%s: names %q, threads %v, want %v", name, names, threads, want)
 		}
 		d.EndExpiry(names, threads, 3)
@@ -47,7 +48,8 @@ func TestNameIsTrustedUntilOneTimeoutAfterItsThreadMovesOn(t *testing.T) {
 	expect(now+Timeout-1, "a", "b")
 	expect(now+Timeout, "b")
 	d.Applied(1, pending[1], now+Timeout)
-	if expect(now + Timeout); d.Active(now+Timeout) || !d.Sweep(now+Timeout) {
+	expect(now + Timeout)
+	if d.Active(now+Timeout) || !d.Sweep(now+Timeout) {
 		t.Error("what is over is not forgotten")
 	}
 }

@@ -79,7 +79,8 @@ func (t *Trimmer) Unused(in *inode.Inode) {
 		t.Drop(in)
 		in.At.FlushSoon()
 	default:
-		for t.Idle.Push(in); t.Idle.Len() > t.MaxIdle && t.Idle.Evict(t.Drop); {
+		t.Idle.Push(in)
+		for t.Idle.Len() > t.MaxIdle && t.Idle.Evict(t.Drop) {
 		}
 	}
 }
@@ -107,7 +108,8 @@ func (t *Trimmer) Drop(in *inode.Inode) {
 }
 
 func (t *Trimmer) beforeRelease(in *inode.Inode) {
-	if t.Atimes.BeforeRelease(in); t.Releasing != nil {
+	t.Atimes.BeforeRelease(in)
+	if t.Releasing != nil {
 		t.Releasing(in)
 	}
 }
@@ -216,7 +218,8 @@ func (t *Trimmer) surrender(in *inode.Inode) bool {
 	t.Idle.Remove(in)
 	in.Cap.Surrender()
 	in.Dirty.Placed()
-	if t.Caps.Revoke(in); in.Dir != nil {
+	t.Caps.Revoke(in)
+	if in.Dir != nil {
 		in.Dir.Names.DropUncovered(t.Inodes.Env.Now())
 	}
 	return true
@@ -257,7 +260,8 @@ func (t *Trimmer) checkSuspects() {
 			t.Inodes.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Msg("read the link count of a file that may be deleted")
 		}
 	}
-	if t.checking.Store(false); t.Suspects.Len() > 0 {
+	t.checking.Store(false)
+	if t.Suspects.Len() > 0 {
 		t.schedule()
 	}
 }

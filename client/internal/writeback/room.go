@@ -39,7 +39,8 @@ func (w *Writer) Admit(o *op.Op, in *inode.Inode, r extent.Range) (room Room, ok
 			w.Flush(in)
 			return room, false, o.Wait(why, freed)
 		}
-		if room.need.Memory += int64(memory); id.Name == "" {
+		room.need.Memory += int64(memory)
+		if id.Name == "" {
 			id = in.Object(s.Index)
 		}
 		objects = append(objects, id)
@@ -141,7 +142,8 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 			obj := wire.DataObject(pool, in.Ino, s.Index)
 			part, recycle := copyOf(s.Of(data))
 			submit(obj, []wire.ObjOp{objio.Write(s.Off, part)}, barrier, completion(in, obj, func(_ *op.Op, err error) {
-				if releases[i](); err == nil {
+				releases[i]()
+				if err == nil {
 					recycle()
 					w.outdate(in, extent.At(off+s.At, len(part)))
 				}
@@ -150,7 +152,8 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 		}
 		err = batch.Sleep(o)
 	})
-	switch w.Sessions.CheckFence(o, life, err); {
+	w.Sessions.CheckFence(o, life, err)
+	switch {
 	case life != w.Sessions.Life:
 		return op.ErrLost // the new instance has no right to say what the old one wrote
 	case err == nil:

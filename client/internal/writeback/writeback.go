@@ -190,20 +190,25 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 	if !dropped && err == syscall.ENOSPC && w.keepRefused(f) {
 		return
 	}
-	if f.Release(); dropped {
+	f.Release()
+	if dropped {
 		return
 	}
 	n, again := in.Buffer.Land(f.Flight)
 	if err == nil {
 		w.StoredAt.Store(w.Env.Now())
 		in.Cap.NoteProgress()
-	} else if w.Losses.Writes(in, in.Path(), uint64(n), err); err == syscall.ENOSPC {
-		w.full.Store(true)
+	} else {
+		w.Losses.Writes(in, in.Path(), uint64(n), err)
+		if err == syscall.ENOSPC {
+			w.full.Store(true)
+		}
 	}
 	if again != nil {
 		w.launch(in, again)
 	}
-	if in.Changed.Wake(); len(in.Buffer.Objects) == 0 {
+	in.Changed.Wake()
+	if len(in.Buffer.Objects) == 0 {
 		w.emptied(in)
 	}
 }
@@ -233,7 +238,8 @@ func (w *Writer) emptied(in *inode.Inode) {
 	in.Buffer = nil
 	w.Files.Remove(in)
 	in.Save()
-	switch in.Reconsider(); {
+	in.Reconsider()
+	switch {
 	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes() > 0:
 	case !in.At.IsOpen() || in.Cap.Revoking() || in.Cap.ID() == 0:
 	case in.Use.Opens().Write == 0:
@@ -343,7 +349,8 @@ func (w *Writer) Settle(o *op.Op, in *inode.Inode) error {
 	upTo, size := w.Budget.Seq(), in.Attr.Size
 	for in.Buffer.HoldsUpTo(upTo) {
 		if in.Buffer.Goal() < upTo {
-			if w.Flush(in); in.Buffer == nil {
+			w.Flush(in)
+			if in.Buffer == nil {
 				break // it went inline
 			}
 		}
@@ -378,7 +385,8 @@ func (w *Writer) SettleAll(o *op.Op, pass func(*inode.Inode) bool) (err error) {
 func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
 	busy := func() bool { return in.Use.Writes() > 0 || in.Buffer != nil || reads && in.Use.Reads() > 0 }
 	for err == nil && busy() {
-		if w.Flush(in); busy() {
+		w.Flush(in)
+		if busy() {
 			err = wait(o, in)
 		}
 	}
@@ -389,7 +397,8 @@ func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
 // whether nothing is on its way either.
 func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.HeldElsewhere {
-		if w.Flush(in); in.Buffer == nil && in.Dirty.Unsent() && in.Cap.ID() != 0 {
+		w.Flush(in)
+		if in.Buffer == nil && in.Dirty.Unsent() && in.Cap.ID() != 0 {
 			w.Caps.EndWriting(in)
 		}
 		return in.Buffer == nil
@@ -397,7 +406,8 @@ func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.Buffer.Flying() {
 		return false // the rank deletes the objects at the release, and no write may come after that
 	}
-	if w.Drop(in); in.Dirty.DataAhead() && in.Dirty.HasSize() && in.Cap.ID() != 0 {
+	w.Drop(in)
+	if in.Dirty.DataAhead() && in.Dirty.HasSize() && in.Cap.ID() != 0 {
 		w.Caps.EndWriting(in) // it deletes only as many objects as the size says
 	}
 	in.Dirty.Discard()

@@ -56,7 +56,8 @@ func TestRefusedFlightIsKeptUntilItBlocksSomebody(t *testing.T) {
 		now += 2 * refusalPatience
 	}
 	for range 5 {
-		if refuse(); in.Buffer == nil {
+		refuse()
+		if in.Buffer == nil {
 			t.Fatal("the data was dropped")
 		}
 	}

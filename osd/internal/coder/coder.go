@@ -202,7 +202,8 @@ type objectState struct {
 func (c *Coder) stateOf(name string) (s objectState) {
 	s.Stat, _ = c.Objects.Stat(name)
 	m, err := c.Objects.BlockMap(name)
-	if s.blocks, s.broken = m, err != nil; !s.broken {
+	s.blocks, s.broken = m, err != nil
+	if !s.broken {
 		s.conversion, s.waiting = c.conversionOf(s.Stat, m)
 	}
 	return s

@@ -111,11 +111,13 @@ func (w *DirectWrite) poll() {
 			failed = true
 		case w.acked[i]:
 		case k.reply != nil && k.reply.Status == wire.ShardOK:
-			if w.acked[i], h.storedAt = true, e.Now; k.askedAt >= h.pause.until {
+			w.acked[i], h.storedAt = true, e.Now
+			if k.askedAt >= h.pause.until {
 				h.pause = backoff{}
 			}
 		case k.reply != nil, e.Now-max(k.askedAt, h.storedAt) > silentHolderNs, w.x.age() > clientPatienceNs:
-			if failed = true; k.askedAt >= h.pause.until { // writes that fail together count once
+			failed = true
+			if k.askedAt >= h.pause.until { // writes that fail together count once
 				h.pause.fail(e.Now, maxPutPauseNs)
 			}
 		}
@@ -152,7 +154,8 @@ func (w *DirectWrite) Cancel() {
 	if w.state == ended {
 		return
 	}
-	if w.end(); w.x == nil {
+	w.end()
+	if w.x == nil {
 		return
 	}
 	w.x.close()

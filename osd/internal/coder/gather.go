@@ -54,7 +54,8 @@ func (c *Coder) Fetch(needs []object.Piece, then func([]object.Piece)) bool {
 			if err == nil {
 				p.Data = shards[index]
 			}
-			if p.Err = err; !errors.Is(err, errAgain) {
+			p.Err = err
+			if !errors.Is(err, errAgain) {
 				got = append(got, p)
 			}
 			done()

@@ -121,7 +121,8 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 		}
 		switch at := slices.Index(free, s.Holder.ID); {
 		case at >= 0 && state != gone:
-			if free = slices.Delete(free, at, at+1); bad && state == unasked {
+			free = slices.Delete(free, at, at+1)
+			if bad && state == unasked {
 				plan = append(plan, transfer{i, s.Holder})
 			}
 		case bad || state != unasked:

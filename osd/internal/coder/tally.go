@@ -171,7 +171,8 @@ func (c *Coder) Stat() *wire.CodingStat {
 		count(&s.Degraded, 1, !wasDegraded)
 		count(&s.Lost, 1, lost && !wasLost)
 	}
-	if s.LostNames = c.lostNames(s.Lost); len(t.groups) == 0 && len(c.damage) == 0 {
+	s.LostNames = c.lostNames(s.Lost)
+	if len(t.groups) == 0 && len(c.damage) == 0 {
 		s.SpareOSDs, s.SpareDomains = 0, 0
 	}
 	return s

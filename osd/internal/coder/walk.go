@@ -63,12 +63,14 @@ func (c *Coder) advance(w *walk, visit func(name string, s objectState) (queue b
 			c.Objects.Prefetch(o.Name)
 		}
 	}, func() {
-		if c.refresh(); w.round != round {
+		c.refresh()
+		if w.round != round {
 			return
 		}
 		batch := c.Objects.List(after, walkNames)
 		for _, o := range batch {
-			if w.cursor = o.Name; visit(o.Name, c.stateOf(o.Name)) {
+			w.cursor = o.Name
+			if visit(o.Name, c.stateOf(o.Name)) {
 				w.todo = append(w.todo, o.Name)
 			}
 		}

@@ -119,7 +119,8 @@ func (c *Collection) ListAt(m *wire.OSDOp, pgNum uint32) (errno uint32, _ []wire
 	s, results := c.Layers(Outside), make([]wire.ObjResult, 1)
 	errno = c.listIndexes(m.Object, &m.Ops[0], &results[0], nil, pgNum, func(name string) (Stat, bool) {
 		h, headErr := layers.HeadOf(s, name)
-		if err = cmp.Or(err, headErr); m.Other != 0 {
+		err = cmp.Or(err, headErr)
+		if m.Other != 0 {
 			return Stat{}, h.Differs(m.Snap, m.Other)
 		}
 		v, viewErr := layers.At(s, name, h, m.Snap)
@@ -128,7 +129,8 @@ func (c *Collection) ListAt(m *wire.OSDOp, pgNum uint32) (errno uint32, _ []wire
 				v, viewErr = layers.At(s, name, h, m.Snap)
 			}
 		}
-		if err = cmp.Or(err, viewErr); v == nil {
+		err = cmp.Or(err, viewErr)
+		if v == nil {
 			return Stat{}, false
 		}
 		return Stat{Size: v.Size(), Allocated: v.Allocated()}, true

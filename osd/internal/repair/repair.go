@@ -281,7 +281,8 @@ func (r *Repairer) patched(name string, a *attempt, lacks wire.Pieces) {
 		return
 	}
 	progress := !slices.Equal(lacks.Parts, a.lacks.Parts) || !slices.Equal(lacks.Keys, a.lacks.Keys)
-	if a.lacks = lacks; progress && !a.askedAll && len(a.asked) > 0 {
+	a.lacks = lacks
+	if progress && !a.askedAll && len(a.asked) > 0 {
 		a.asked = a.asked[:len(a.asked)-1] // the same peer may have more than fits in one answer
 	}
 	r.askNext(name, a)

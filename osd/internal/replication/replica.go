@@ -123,7 +123,8 @@ func (r *Replica) OnRepl(from wire.Instance, m *wire.Repl, data []byte, sums []u
 		if e == nil {
 			return
 		}
-		if off += n; !r.Log.Last().Less(e.Version) {
+		off += n
+		if !r.Log.Last().Less(e.Version) {
 			continue // a duplicate
 		}
 		if e.Prev != r.Log.Last() || e.NoMuts && member && e.Changes() {

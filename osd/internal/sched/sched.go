@@ -122,7 +122,8 @@ func (s *Scheduler) start(class Class, j job) {
 		if !j.writes {
 			finish()
 		}
-		if j.then(); j.writes {
+		j.then()
+		if j.writes {
 			j.lane.whenStored(finish)
 		}
 	})

@@ -65,7 +65,8 @@ func TestCancelledJobsFreeTheDisk(t *testing.T) {
 	d.s.Dispatch()
 	lane.Cancel()
 	lane.Read(Deletion, func() {}, func() { ran = true })
-	if d.run(2); !ran {
+	d.run(2)
+	if !ran {
 		t.Error("the next job has not run")
 	}
 }

@@ -43,7 +43,8 @@ func (s *Scrubber) continueLarge() {
 	default:
 		s.run.sending++
 		s.sendPart(x.peer, x.name, x.after, func(m *wire.CopyObj, damaged bool) {
-			if s.run.sending--; m != nil {
+			s.run.sending--
+			if m != nil {
 				s.partDone(m)
 			} else if damaged {
 				s.endLarge(false)
@@ -68,7 +69,8 @@ func (s *Scrubber) sendPart(to wire.OSDID, name, after string, then func(m *wire
 
 func (s *Scrubber) partDone(m *wire.CopyObj) {
 	x := &s.run.large[0]
-	if x.after, x.ticks = object.LastKey(&m.Object), 0; !m.More {
+	x.after, x.ticks = object.LastKey(&m.Object), 0
+	if !m.More {
 		s.endLarge(true)
 	}
 }
@@ -106,7 +108,8 @@ func (s *Scrubber) OnPart(from wire.OSDID, m *wire.CopyObj, data []byte) {
 		if !ok || st.Version != c.Version || !s.awaits(from, m) || !s.TakeSpace(object.CopyGrowth(c)) {
 			return
 		}
-		if s.Log.SubmitChange(change); s.Set.Role != acting.Member {
+		s.Log.SubmitChange(change)
+		if s.Set.Role != acting.Member {
 			s.partDone(m)
 		}
 	})

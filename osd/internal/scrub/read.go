@@ -21,7 +21,8 @@ func readChunk(objects Objects, after string, deep bool) (c chunk) {
 		}
 		c.upto = n.Name
 		if o, ok := inspect(objects, n.Name, deep); ok {
-			if c.objs = append(c.objs, o); deep {
+			c.objs = append(c.objs, o)
+			if deep {
 				c.bytes += o.Size
 			}
 		}

@@ -123,7 +123,8 @@ func (s *Scrubber) repairCopy(name string, bad, good, own vote) {
 	default:
 		r.sending++
 		s.Repairer.SendCopy(sched.Scrub, bad.id, name, bad.obj.Lacks, func(err error) {
-			switch r.sending--; {
+			r.sending--
+			switch {
 			case err == nil:
 				r.sum.Mended++
 			case !errors.Is(err, object.ErrLarge): // changed since it was read; the next scrub repairs it

@@ -72,7 +72,8 @@ func (h *Holder) Tick() {
 		} else {
 			h.query(pool, batch)
 		}
-		if s.reading = false; len(batch) == wire.MaxShardRefs {
+		s.reading = false
+		if len(batch) == wire.MaxShardRefs {
 			s.cursor = batch[len(batch)-1].Name
 			return
 		}

@@ -19,7 +19,8 @@ func (t *Tracker) NewClaim() *Claim { return &Claim{t: t} }
 
 // Take is Tracker.Take.
 func (c *Claim) Take(n uint64) bool {
-	if c.short = 0; !c.t.Take(n) {
+	c.short = 0
+	if !c.t.Take(n) {
 		c.short = n
 	}
 	return c.short == 0
@@ -27,7 +28,8 @@ func (c *Claim) Take(n uint64) bool {
 
 // Fits is Tracker.Fits.
 func (c *Claim) Fits(n uint64) bool {
-	if c.short = 0; !c.t.Fits(n) {
+	c.short = 0
+	if !c.t.Fits(n) {
 		c.short = n
 	}
 	return c.short == 0

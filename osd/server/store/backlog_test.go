@@ -96,7 +96,8 @@ func splitScript(seed uint64, length int) []event {
 			t := gen.Next()
 			// A PG also removes objects that it has given away, when it follows its log.
 			t.Objs = slices.DeleteFunc(t.Objs, func(x osd.ObjTxn) bool { return !x.Remove && osd.Place(1, x.Name, n) != pg })
-			if t.Cut, t.Trim = nil, (wire.Version{}); !t.RemovePG {
+			t.Cut, t.Trim = nil, (wire.Version{})
+			if !t.RemovePG {
 				t.Meta = append(t.Meta, wire.KV{Key: "used", Val: []byte{1}})
 			}
 			events = append(events, event{txn: t})
@@ -226,7 +227,8 @@ func TestCrashAtEveryIOOfDeferredSplits(t *testing.T) {
 				t.Fatalf("seed %d, crash at I/O %d in event %d: %v", seed, n, done, err)
 			}
 		}
-		if t.Logf("seed %d: %d crashes left a split unfinished", seed, unfinished); unfinished == 0 {
+		t.Logf("seed %d: %d crashes left a split unfinished", seed, unfinished)
+		if unfinished == 0 {
 			t.Fail()
 		}
 	}
@@ -339,7 +341,8 @@ func TestTheWorkOfASplitDoesNotGrowWithThePG(t *testing.T) {
 			for num, part := range []int{4, 2, 4} { // pg 1 has not split into 1 and 3
 				pg := wire.PGID{Pool: 1, Num: uint32(num)}
 				n := s.Count(pg)
-				if sum += n; n < objects/part*9/10 || n > objects/part*11/10 {
+				sum += n
+				if n < objects/part*9/10 || n > objects/part*11/10 {
 					t.Errorf("pg %v counts %d of %d objects", pg, n, objects)
 				}
 				s.ListObjects(pg, "", 100)

@@ -75,7 +75,8 @@ func (b *ballast) close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.unsupported = true
-	if b.bytes.Store(0); b.file == nil {
+	b.bytes.Store(0)
+	if b.file == nil {
 		return nil
 	}
 	return b.file.Close()
@@ -106,7 +107,8 @@ func (s *Store) SetAside(n uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	forMeta := margin / 4
-	if s.promised = min(s.promised, want-forMeta); free >= margin {
+	s.promised = min(s.promised, want-forMeta)
+	if free >= margin {
 		s.promised = max(s.promised, excess(have, forMeta))
 	}
 	return min(n, excess(min(have, s.promised+forMeta), margin))
@@ -117,7 +119,8 @@ func (s *Store) SetAside(n uint64) uint64 {
 func (s *Store) Headroom() (bytes, size uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if size = (s.alloc.total - 1) * BlockBytes; s.host.metaOnly {
+	size = (s.alloc.total - 1) * BlockBytes
+	if s.host.metaOnly {
 		return size, size
 	}
 	s.host.room() // looks again if that is due

@@ -131,7 +131,8 @@ func (m *bitmap) set(e extent, taken bool) {
 			m.groups[index] = g
 			m.cached++
 		}
-		if g.flip(from, n, taken); taken {
+		g.flip(from, n, taken)
+		if taken {
 			m.counts[index] += uint16(n)
 		} else {
 			m.counts[index] -= uint16(n)

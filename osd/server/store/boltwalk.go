@@ -61,7 +61,8 @@ func (m *boltDB) walk(bucket byte, from []byte, fn func(k, v []byte, err error) 
 			if found, _ := search.Seek(k); bytes.Compare(last, k) >= 0 || !bytes.Equal(found, k) {
 				err = errors.Join(err, outOfOrder(bucket, k))
 			}
-			if last = k; !fn(k, v, err) {
+			last = k
+			if !fn(k, v, err) {
 				break
 			}
 		}

@@ -158,7 +158,8 @@ func LocateDevice(dir string) (string, error) {
 // crash never leaves a labelled device without its directory.
 func (b *blockFile) openDevice(sp *super, path string, mode int) (int64, error) {
 	id, err := sp.uuid()
-	if path = cmp.Or(path, sp.Device); err == nil && sp.Bytes != 0 {
+	path = cmp.Or(path, sp.Device)
+	if err == nil && sp.Bytes != 0 {
 		path, err = findDevice(sp, id, path)
 	}
 	if err != nil {

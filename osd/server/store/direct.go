@@ -27,7 +27,8 @@ func (f directFile) WriteAt(p []byte, off int64) (written int, err error) {
 			continue
 		}
 		n, err := part.file.WriteAt(p[part.from:part.to], off+part.from)
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

@@ -53,7 +53,8 @@ type countedFile struct {
 
 func (f countedFile) WriteAt(p []byte, off int64) (int, error) {
 	f.dir.mu.Lock()
-	if f.dir.direct++; (off|int64(len(p)))%f.dir.unit != 0 {
+	f.dir.direct++
+	if (off|int64(len(p)))%f.dir.unit != 0 {
 		f.dir.sharing++
 	}
 	f.dir.mu.Unlock()

@@ -87,7 +87,8 @@ func (s *Store) reclaimMeta() error {
 	meta, resting := s.meta, s.idle > 0
 	s.mu.Unlock()
 	least := max(64<<20, meta.liveBytes()/8)
-	if s.host.room(); s.host.short() {
+	s.host.room()
+	if s.host.short() {
 		least = 2 * shortHostBytes
 	} else if resting {
 		least = 16 << 20

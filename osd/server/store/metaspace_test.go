@@ -132,7 +132,8 @@ func TestKeysAreRemovedOnAFullHost(t *testing.T) {
 			leaveFree(t, host, 2<<20)
 			m.s.StopWaiting() // a wait for room fails the store
 
-			if m.removeOdd(keys); crash {
+			m.removeOdd(keys)
+			if crash {
 				abandon(t, m.s)
 				m.s = mustOpen(t, dir, m.s.o)
 				noError(t, m.s.audit.finish()) // its reader would put off the holes until a later tick

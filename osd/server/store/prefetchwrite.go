@@ -54,7 +54,8 @@ func (a *allocator) groupsAhead() (groups []uint64) {
 			if count == groupBlocks {
 				continue
 			}
-			if left--; count > 0 && a.groups[i%n] == nil {
+			left--
+			if count > 0 && a.groups[i%n] == nil {
 				groups = append(groups, i%n)
 			}
 		}

@@ -35,7 +35,8 @@ func synthesizePG(t testing.TB, s *Store, pg wire.PGID, objects, blocks int) {
 		}
 		txn := &osd.Txn{PG: pg, Objs: []osd.ObjTxn{{Name: syntheticName(i)}}}
 		noError(t, s.replay(&plan{t: txn, ops: []op{{kind: opBlocks, refs: refs}}, ends: []int{1}}))
-		if s.moved = true; i%20_000 == 0 || i == objects-1 {
+		s.moved = true
+		if i%20_000 == 0 || i == objects-1 {
 			noError(t, s.allStored())
 		}
 	}
@@ -90,7 +91,8 @@ func timeSplit(b *testing.B, objects int, deferFor uint32) {
 			noError(b, storetest.Do(s, txn))
 			waits = append(waits, time.Since(asked))
 		}
-		if slices.Sort(waits); len(waits) > 0 {
+		slices.Sort(waits)
+		if len(waits) > 0 {
 			b.ReportMetric(time.Since(began).Seconds(), "background-s")
 			b.ReportMetric(ms(waits[len(waits)*99/100]), "write-p99-ms")
 			b.ReportMetric(ms(waits[len(waits)-1]), "write-max-ms")

@@ -31,7 +31,8 @@ func encodePair(a, b uint64) []byte { return binary.AppendUvarint(binary.AppendU
 
 func decodePair(rec []byte) (a, b uint64, err error) {
 	d := decoder{b: rec}
-	if a, b = d.uvarint(), d.uvarint(); d.bad || len(d.b) != 0 {
+	a, b = d.uvarint(), d.uvarint()
+	if d.bad || len(d.b) != 0 {
 		err = fmt.Errorf("%w: record %x", errSummary, rec)
 	}
 	return a, b, err
@@ -58,7 +59,8 @@ func (p *pgState) saveUsage(b *batch) {
 		return
 	}
 	var rec []byte
-	if p.saved = u; u.objects > 0 {
+	p.saved = u
+	if u.objects > 0 {
 		rec = encodePair(u.objects, u.blocks)
 	}
 	b.set(bktSummary, append([]byte{keyUsage}, pgKey(p.id)...), rec)

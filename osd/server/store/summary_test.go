@@ -72,7 +72,8 @@ func TestAuditFollowsUpdatesAndBitmapsAreReloaded(t *testing.T) {
 	for n := range uint64(300) {
 		name := fmt.Sprint("o", rng.IntN(20))
 		noError(t, storetest.Do(s, del(name, n)))
-		if delete(want, name); rng.IntN(4) > 0 {
+		delete(want, name)
+		if rng.IntN(4) > 0 {
 			allocateAt(s, (1+rng.Uint64N(7)*200)*groupBlocks-2)
 			want[name] = fill(1+rng.IntN(30_000), byte(n))
 			noError(t, storetest.Do(s, put(name, n, 0, want[name])))
