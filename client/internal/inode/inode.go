@@ -1,6 +1,6 @@
 // Package inode is the client's cache of inodes: what is known of each, whether that may answer a
-// call (trust.go), and the table that finds them. An inode is made of parts, and the comment on each
-// names the component that changes it.
+// call (trust.go), and the table that finds them. An inode is made of parts. A part with a type of its
+// own changes only through its methods. The comment on any other names the one component that sets it.
 package inode
 
 import (
@@ -50,35 +50,36 @@ type Inode struct {
 	Clone             bool
 	Keep              *wire.Keep
 	HeldElsewhere     bool   // it is deleted, but another host may still open it
-	Version           uint64 // of the content, by the last message about the cap; see ContentVersion
+	Version           uint64 // capability: of the content, by the last cap message; see ContentVersion
 	BufferedSize      uint64 // with another host's paused buffer; 0: there is none
 
+	Cap     capstate.Cap
+	Use     capstate.Use
+	Dirty   dirtystate.Attrs
+	Changes changestate.Requests
+	Inline  inlinestate.File
+	Kernel  kernelstate.State[Inode]
+	Blocks  blockmap.Cache
+	Guess   prefetchstate.Guess
+	Quota   Quota
+	Locks   heldlocks.Set
+	Errors  Errors
+	Dir     *Dir // nil until something is known of its entries
+
 	At        *session.Session         // capability: the rank that owns it, as far as is known
-	Cap       capstate.Cap             // capability
-	Dirty     dirtystate.Attrs         // capability
-	Use       capstate.Use             // fileio
-	Changes   changestate.Requests     // request, delegation
 	Buffer    *buffer.Buffer           // writeback; nil: nothing is buffered
 	Ahead     *readahead.File          // fileio
-	Blocks    blockmap.Cache           // fileio
-	Guess     prefetchstate.Guess      // prefetch
 	StatAhead *prefetchstate.StatAhead // prefetch
-	Inline    inlinestate.File         // inline
-	Quota     Quota                    // quota
-	Kernel    kernelstate.State[Inode] // kernelcache
 	Mapping   *Mapping                 // kernelcache; set while the file is open for reading and writing
-	Locks     heldlocks.Set            // filelock
-	LockUID   uint32                   // filelock: who asked for one last, for `capstan top`
-	Errors    Errors                   // loss
-	Dir       *Dir                     // nil until something is known of its entries
+	LockUID   uint32                   // filelock: who asked for a lock last, for `capstan top`
 
 	Stranded bool // recovery: an eviction has taken its buffer, flushes or locks
 	Unwanted bool // trim: its cap goes back as soon as the kernel forgets it
 
-	fresh    wire.AttrMask // groups that are current while their cap is issued
-	Saved    *mountstate.Inode
-	attrsSet bool // times or size were changed under Fx, which no size recovery would find
+	Saved *mountstate.Inode
 
+	fresh        wire.AttrMask // groups that are current while their cap is issued
+	attrsSet     bool          // times or size were changed under Fx, which no size recovery would find
 	linksInDoubt bool
 
 	table    *Table
@@ -97,14 +98,14 @@ type Inode struct {
 // Dir is the part of a directory.
 type Dir struct {
 	Names    dentry.Dir
-	Parts    dentry.Parts   // request
-	Timeouts timeouts.Names // kernelcache
+	Parts    dentry.Parts // request
+	Timeouts timeouts.Names
 
-	Shared     bool   // other clients have names of it, so the rank would grant no such lease
-	Moved      uint64 // replies to requests from before this change of ours are outdated
+	Shared     bool   // capability: other clients have names of it, so the rank would grant no lease
+	Moved      uint64 // request: replies to requests from before this change of ours are outdated
 	Regain     capstate.Regain
 	Delegation delegationstate.Dir
-	UsedAt     int64 // when a program last looked a name up, listed or changed it
+	UsedAt     int64 // namespace: when a program last looked a name up, listed or changed it
 	Walk       prefetchstate.Walk
 	AskReadAt  int64 // dormant: the read delegation is not asked for before then
 
