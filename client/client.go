@@ -13,7 +13,6 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/atime"
 	"github.com/capstan-fs/capstan/client/internal/capability"
-	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/filelock"
@@ -173,7 +172,8 @@ func (c *Client) setLiveRoot(k *Caller, ino wire.Ino, path string) error {
 	in, err := c.inodes.Named(o, ino) // referenced for as long as the client lives
 	if err == nil {
 		defer c.inodes.Root.Unref()
-		c.inodes.Root, in.Kernel.Lookups, in.Kernel.Known = in, 0, false // it was not the kernel that asked
+		c.inodes.Root = in
+		in.Kernel.Disown() // it was not the kernel that asked
 	}
 	return err
 }
@@ -198,11 +198,11 @@ func (c *Client) Close(ctx context.Context) error {
 	o := c.env.BeginExclusive(nil)
 	defer o.End()
 	for _, in := range c.inodes.Active.Members() {
-		in.Use.Opens = capstate.Opens{}
+		in.Use.CloseAll()
 		c.caps.Report(in)
 	}
 	for in := range c.inodes.All {
-		if in.Cap.ID != 0 && !in.Dirty.Is && in.Dirty.Flushes == 0 {
+		if in.Cap.ID() != 0 && !in.Dirty.Unsent() && in.Dirty.Flushes() == 0 {
 			c.caps.Release(in)
 		}
 	}

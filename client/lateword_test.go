@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -76,7 +77,7 @@ func TestAnOldNameDoesNotCloseAFile(t *testing.T) {
 		w.c.stop()
 		in := w.c.applyStat(1, st)
 		in.Ref()
-		in.Use.Opens.Read++
+		in.Use.Open(capstate.Opens{Read: 1})
 		w.c.resume()
 		w.run(func(k *Caller) error { _, err := w.c.Lookup(k, dirD, "f"); return err })
 		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Far: &wire.Far{Ino: fileF, Rank: 2, Type: 0o100000}})
@@ -107,7 +108,7 @@ func TestALateMtimeFollowsItsFile(t *testing.T) {
 		st.Attr.Mode, st.Cap = 0o100644, &wire.Cap{ID: 5, Seq: 1, Pending: caps.Pin}
 		w.c.stop()
 		in := w.c.applyStat(0, st)
-		in.Dirty.Late = wire.Time{Sec: 42}
+		in.WroteLate(wire.Time{Sec: 42})
 		in.Activate()
 		w.c.resume()
 		w.tell(0, &wire.CapGrant{Op: wire.CapExport, To: 1, Stat: wire.InodeStat{Ino: fileF, Cap: &wire.Cap{}}})
@@ -172,7 +173,7 @@ func TestAnOldAnswerIsNotBelievedAfterARename(t *testing.T) {
 				}
 				if op == wire.OpGetattr {
 					w.c.stop()
-					e.Fresh = 0
+					e.MarkStale(wire.MaskAll)
 					w.c.resume()
 				}
 				end := ask()

@@ -107,7 +107,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	if cfg.CacheDir != "" {
 		c.files.Disk = diskcache.New(diskcache.Config{Dir: cfg.CacheDir, Size: cfg.CacheSize, Secret: cfg.CacheSecret}, cfg.Log)
 		c.walk.Dormant = &dormant.Caps{Live: caps, Limit: max(cfg.ReadAheadMax, readahead.MaxBytes)}
-		c.trim.Releasing, sessions.Optional = c.walk.Dormant.Keep, wire.ClientDiskCache
+		c.trim.Releasing, sessions.Optional = c.walk.Dormant.Retire, wire.ClientDiskCache
 	}
 	c.useKernel(noKernel{c.files})
 	c.seedBugs()
@@ -190,7 +190,7 @@ func (d *dispatcher) revokeLease(o *op.Op, s *session.Session, m *wire.LeaseRevo
 		ack()
 		return
 	}
-	dir.Dir.Timeouts.Revoked, dir.Dir.Timeouts.Unleased = d.Env.Now(), d.Env.Now()
+	dir.Dir.Timeouts.LeaseRevoked(d.Env.Now())
 	dir.Dir.Names.Unlease(m.Name)
 	d.c.kernel.GiveUpLease(dir, m.Name, ack)
 }

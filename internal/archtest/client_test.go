@@ -6,10 +6,10 @@ import "strings"
 // earlier lines, and reaches the others through an interface or a callback that package client sets.
 var clientComponents = []string{
 	"lock extent timeouts heldlocks ticket pipe",
-	"capstate blockmap dentry pagebase readahead diskcache",
+	"capstate dirtystate inlinestate delegationstate blockmap dentry pagebase readahead diskcache",
 	"op",
-	"objio session pace",
-	"buffer snapio",
+	"objio session pace kernelstate",
+	"buffer snapio changestate prefetchstate",
 	"inode",
 	"request loss usage",
 	"capability atime permission filelock",
@@ -33,5 +33,6 @@ func init() {
 	}
 	allowed["client"] = append(below, "monc") // it dials the monitors itself
 	cores = append(cores, "client/internal/capstate", "client/internal/extent", "client/internal/timeouts",
-		"client/internal/blockmap")
+		"client/internal/blockmap", "client/internal/dirtystate", "client/internal/inlinestate",
+		"client/internal/delegationstate")
 }

@@ -47,7 +47,8 @@ func TestRelatimeRule(t *testing.T) {
 			ct.Equal(w, c.name+": moves", in.Attr.Atime == now(), c.moves)
 			w.Pass(time.Second)
 			sent := ct.Sent[*wire.Request](w)
-			if ct.Equal(w, c.name+": sent", len(sent) == 1, c.sent); len(sent) == 1 {
+			ct.Equal(w, c.name+": sent", len(sent) == 1, c.sent)
+			if len(sent) == 1 {
 				ct.Equal(w, c.name+": the rank need not decide", sent[0].Atimes[0].Strict, c.moves)
 			}
 		})
@@ -104,7 +105,8 @@ func TestQueuedReadPrecedesTheReleaseOfTheCap(t *testing.T) {
 func TestNoticeAppliesUnlessTheTimesWereSetSince(t *testing.T) {
 	run(t, func(w *ct.World, times *atime.Times) {
 		shown, set := w.File(7, ct.Reader), w.File(8, ct.Reader)
-		shown.Kernel.AttrsUntil, set.TimeSeq = w.Env.Now()+1, 1
+		shown.Kernel.TrustAttrs(w.Env.Now() + 1)
+		set.TimeSeq = 1
 		notice := &wire.AtimeNotice{Atimes: []wire.AtimeUpdate{{Ino: 7, Atime: now()}, {Ino: 8, Atime: now()}, {Ino: 9}}}
 		w.With(nil, func(o *op.Op) { ct.Equal(w, "to invalidate", times.OnNotice(o, notice), []wire.Ino{7}) })
 		ct.Equal(w, "times", []wire.Time{shown.Attr.Atime, set.Attr.Atime}, []wire.Time{now(), {}})

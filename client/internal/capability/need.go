@@ -34,22 +34,19 @@ func (m *Manager) Need(o *op.Op, in *inode.Inode, h *inode.Handle, bits caps.Bit
 func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 	var probe *probe
 	defer func() { probe.stop() }()
-	parked := &in.Use.ParkedReads
-	if n.Bits&capstate.WriteBits != 0 {
-		parked = &in.Use.ParkedWrites
-	}
+	writes := n.Bits&capstate.WriteBits != 0
 	ask, askedAt, missed, isNew := true, uint32(0), false, uint64(1)
 	for {
 		if n.Handle != nil && n.Handle.Lost() != nil {
 			return op.ErrLost
 		}
 		if !in.Cap.InRegion(n.Range) {
-			ask = in.Use.Footprint.Missed(n.Range) || ask
+			ask = in.Use.MissedRegion(n.Range) || ask
 			n.OwnsPage, missed = n.OwnsPage || !missed, true
-		} else if in.Holds(n.Bits) && !in.Changes.EarlyTruncate || n.ForPages && in.Kernel.Revoking {
+		} else if in.Holds(n.Bits) && !in.Changes.EarlyTruncate() || n.ForPages && in.Kernel.Draining() {
 			return nil
 		}
-		if in.Cap.ID == 0 && in.At.IsOpen() { // after an eviction
+		if in.Cap.ID() == 0 && in.At.IsOpen() { // after an eviction
 			if err := m.Requests.Run(o, &wire.Request{Op: wire.OpOpen, Ino: in.Ino, Want: n.Bits | in.Wanted()}); err != nil {
 				return err
 			}
@@ -60,22 +57,26 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		} else if probe.err != nil {
 			return probe.err
 		}
-		if *parked++; n.OwnsPage {
+		in.Use.Park(n.Bits)
+		if n.OwnsPage {
 			n.OwnsPage = false // once, or two writes would wake each other forever
 			in.Changed.Wake()
 		}
 		changed := in.Changed.Next()
-		if in.At.IsOpen() && in.Usable() && (ask || askedAt != in.Cap.Seq) && !in.Cap.Revoking {
-			if ask, askedAt = false, in.Cap.Seq; n.Handle != nil && parked == &in.Use.ParkedWrites {
-				in.Use.LastWrite = m.Env.Now()
+		if in.At.IsOpen() && in.Usable() && (ask || askedAt != in.Cap.Seq()) && !in.Cap.Revoking() {
+			ask, askedAt = false, in.Cap.Seq()
+			if n.Handle != nil && writes {
+				in.Use.NoteWrite(m.Env.Now())
 			}
 			in.Activate()
 			m.Update(in)
 		}
 		began := m.Env.Now()
-		err := o.Wait(op.Reason{Kind: op.ForCaps, Rank: in.At.Rank, Ino: in.Ino, Bits: n.Bits &^ in.Cap.Issued}, changed)
+		err := o.Wait(op.Reason{Kind: op.ForCaps, Rank: in.At.Rank, Ino: in.Ino, Bits: n.Bits &^ in.Cap.Issued()}, changed)
 		m.Usage.Waited(in, usage.ActorOf(o), began, isNew)
-		if *parked, isNew = *parked-1, 0; err != nil {
+		in.Use.Unpark(n.Bits)
+		isNew = 0
+		if err != nil {
 			return err
 		}
 	}
@@ -96,21 +97,19 @@ func (m *Manager) AdmitWrite(o *op.Op, h *inode.Handle, off, n uint64, appends b
 		}
 		switch end := off + n; {
 		case err != nil:
-		case appends && in.Fresh&wire.MaskFile == 0:
-			if err = m.Requests.Fetch(o, in, wire.MaskFile); err == nil && c.Issued.Has(need.Bits) {
-				in.Fresh |= wire.MaskFile // it was asked for under Fx
+		case appends && !in.IsFresh(wire.MaskFile):
+			if err = m.Requests.Fetch(o, in, wire.MaskFile); err == nil && c.Issued().Has(need.Bits) {
+				in.MarkFresh(wire.MaskFile) // it was asked for under Fx
 			}
 		case end > wire.MaxFileBytes:
 			err = syscall.EFBIG // no range reaches there
-		case end <= c.MaxSize:
-			if end > c.MaxSize/2 && c.AskedSize < c.MaxSize && !c.Revoking {
-				c.AskedSize = c.MaxSize // once for each range, ahead of need
-				m.askRange(in, c.MaxSize)
+		case end <= c.MaxSize():
+			if c.AskAhead(end) {
+				m.askRange(in, c.MaxSize())
 			}
 			return extent.Between(off, end), nil
 		default:
-			if c.AskedSize < end { // the rank answers even while it revokes Fw
-				c.AskedSize = end
+			if c.AskUpTo(end) {
 				m.askRange(in, end)
 			}
 			err = in.Wait(o, op.ForRange)

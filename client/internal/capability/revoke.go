@@ -37,53 +37,58 @@ func (m *Manager) Revokes() map[*inode.Inode]time.Time {
 	return maps.Clone(m.revokes.since)
 }
 
-func (m *Manager) setRevoking(in *inode.Inode, on bool) {
+func (m *Manager) beginRevoke(in *inode.Inode, leaving caps.Bits) {
 	r := &m.revokes
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if in.Cap.Revoking = on; !on {
-		delete(r.since, in)
-	} else if r.since == nil {
-		r.since = map[*inode.Inode]time.Time{in: time.Now()}
-	} else {
-		r.since[in] = time.Now()
+	in.Cap.BeginRevoke(leaving)
+	if r.since == nil {
+		r.since = map[*inode.Inode]time.Time{}
 	}
+	r.since[in] = time.Now()
+}
+
+func (m *Manager) endRevoke(in *inode.Inode) {
+	r := &m.revokes
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	in.Cap.EndRevoke()
+	delete(r.since, in)
 }
 
 // endsWriting reports whether writes, also those to a mapping, must end before bits are given up.
 func endsWriting(in *inode.Inode, leaving caps.Bits) bool {
-	last := leaving&caps.FileMask != 0 && in.Cap.Pending&caps.FileMask == 0 // as before a snapshot
+	last := leaving&caps.FileMask != 0 && in.Cap.Pending()&caps.FileMask == 0 // as before a snapshot
 	return !in.IsDir() && leaving&capstate.WriteBits != 0 || (last || leaving.Has(caps.FileCache)) && in.Mapping.MayBeDirty()
 }
 
 // endsBuffering reports whether the buffer must be stored before bits are given up.
 func endsBuffering(in *inode.Inode, leaving caps.Bits) bool {
 	return in.Buffer != nil &&
-		(leaving.Has(caps.FileBuffer) || leaving.Has(caps.FileWr) && !in.Cap.Implemented.Has(caps.FileBuffer))
+		(leaving.Has(caps.FileBuffer) || leaving.Has(caps.FileWr) && !in.Cap.Implemented().Has(caps.FileBuffer))
 }
 
 func inUse(in *inode.Inode, leaving caps.Bits, writes bool) bool {
-	return writes && in.Use.Writes > 0 || leaving.Has(caps.FileRd) && in.Use.Reads > 0
+	return writes && in.Use.Writes() > 0 || leaving.Has(caps.FileRd) && in.Use.Reads() > 0
 }
 
 // Revoke begins to give up the bits that are implemented and not pending.
 func (m *Manager) Revoke(in *inode.Inode) {
 	c := &in.Cap
 	leaving := c.Leaving()
-	if m.Env.Wrong.Has(wrong.StaleRead) && leaving&capstate.WriteBits == 0 && c.Pending != 0 && !in.IsDir() {
+	if m.Env.Wrong.Has(wrong.StaleRead) && leaving&capstate.WriteBits == 0 && c.Pending() != 0 && !in.IsDir() {
 		m.finishRevoke(in)
-		c.Issued |= leaving
+		c.IssueRevoked(leaving)
 		return
 	}
 	writes := endsWriting(in, leaving)
 	kernel := m.Kernel.Revoking(in, leaving, writes)
-	if m.Distrust(in, leaving); !kernel && !inUse(in, leaving, writes) && !endsBuffering(in, leaving) {
+	m.Distrust(in, leaving)
+	if !kernel && !inUse(in, leaving, writes) && !endsBuffering(in, leaving) {
 		m.finishRevoke(in)
 		return
 	}
-	c.Issued &= c.Pending | leaving&capstate.WriteBits
-	c.Progressed = false
-	m.setRevoking(in, true)
+	m.beginRevoke(in, leaving)
 	in.Go("", func(o *op.Op) { m.runRevoke(o, in) })
 }
 
@@ -91,14 +96,18 @@ func (m *Manager) Revoke(in *inode.Inode) {
 // would wait behind the whole buffer. Its second pass stores the little that was written during the first.
 func (m *Manager) taper(o *op.Op, in *inode.Inode) (alive bool) {
 	c := &in.Cap
-	applies := func() bool { return c.Leaving() == caps.FileBuffer && c.Pending.Has(caps.FileExcl) && in.Buffer != nil }
-	defer func() { c.Tapering = false }()
+	applies := func() bool {
+		return c.Leaving() == caps.FileBuffer && c.Pending().Has(caps.FileExcl) && in.Buffer != nil
+	}
+	defer c.EndTaper()
 	for pass := 0; pass < 2 && applies(); pass++ {
-		if m.Data.Flush(in); in.Buffer == nil {
+		m.Data.Flush(in)
+		if in.Buffer == nil {
 			break
 		}
-		for upTo := in.Buffer.Goal; applies() && in.Buffer.HoldsUpTo(upTo); {
-			if c.Tapering = true; !o.Await(in.Changed.Next()) {
+		for upTo := in.Buffer.Goal(); applies() && in.Buffer.HoldsUpTo(upTo); {
+			c.BeginTaper()
+			if !o.Await(in.Changed.Next()) {
 				return false
 			}
 		}
@@ -113,13 +122,14 @@ func (m *Manager) runRevoke(o *op.Op, in *inode.Inode) {
 		return
 	}
 	for settled := false; !settled; {
-		target, leaving := c.Pending, c.Leaving()
+		target, leaving := c.Pending(), c.Leaving()
 		m.Distrust(in, leaving)
 		writes := endsWriting(in, leaving)
-		c.Issued &= target | leaving&capstate.WriteBits
+		c.IssueOnly(target | leaving&capstate.WriteBits)
 		m.Kernel.Invalidate(o, in, leaving, writes)
-		for c.Issued &= target; c.Pending == target; {
-			if writes && in.Use.Writes == 0 && endsBuffering(in, leaving) {
+		c.IssueOnly(target)
+		for c.Pending() == target {
+			if writes && in.Use.Writes() == 0 && endsBuffering(in, leaving) {
 				m.Data.Flush(in)
 			} else if settled = !inUse(in, leaving, writes); settled {
 				break
@@ -129,14 +139,14 @@ func (m *Manager) runRevoke(o *op.Op, in *inode.Inode) {
 			}
 		}
 	}
-	m.setRevoking(in, false)
+	m.endRevoke(in)
 	m.finishRevoke(in)
 	in.Changed.Wake()
 }
 
 func (m *Manager) finishRevoke(in *inode.Inode) {
 	c := &in.Cap
-	if c.Pending == 0 {
+	if c.Pending() == 0 {
 		m.endCap(in)
 		return
 	}
@@ -146,11 +156,12 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 	}
 	c.Settle()
 	in.PublishFs()
-	switch gotCaps(in); {
+	gotCaps(in)
+	switch {
 	case !linksChange:
 	case in.Referenced() || in.IsRoot():
-		in.MaybeUnlinked = true
-	case in.Kernel.Lookups == 0 && !in.Dirty.Is && in.Buffer == nil && in.Dirty.Flushes == 0:
+		in.DoubtLinks()
+	case in.Kernel.Lookups() == 0 && !in.Dirty.Unsent() && in.Buffer == nil && in.Dirty.Flushes() == 0:
 		m.Cache.Drop(in) // its space must not wait for this client; the release is the answer
 		in.At.SendReleases()
 		return
@@ -165,17 +176,17 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 func (m *Manager) endCap(in *inode.Inode) {
 	m.Release(in)
 	in.At.SendReleases()
-	if in.Changed.Wake(); in.Attr.Nlink == 0 && !in.Use.Opens.Any() {
+	in.Changed.Wake()
+	if in.Attr.Nlink == 0 && !in.Use.Opens().Any() {
 		return // nobody will ask for what was written
 	}
-	if d := &in.Dirty; d.Unplaced { // the resent flushes found no file either
-		d.Unplaced, d.Set = false, d.Set|wire.SetSize|wire.SetAtime
+	if in.Dirty.RetakeUnplaced() {
 		in.MarkDirty()
 	}
 	if !in.Unflushed() {
 		return
 	}
-	in.Dirty.NoCap = true
+	in.Dirty.AwaitCap()
 	life := m.Sessions.Life
 	in.Go("hand in", func(o *op.Op) {
 		switch err := m.Need(o, in, nil, caps.FileWr); {
@@ -185,8 +196,7 @@ func (m *Manager) endCap(in *inode.Inode) {
 			m.Report(in)
 		default:
 			m.Losses.Add(loss.Loss{Path: in.Path(), What: loss.Data, Bytes: uint64(m.Data.Drop(in))}, in, err)
-			in.MarkClean()
-			in.Dirty.NoCap = false
+			in.Dirty.Abandon()
 			in.Fail(err)
 			m.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("size", in.Attr.Size).
 				Msg("the rank does not know a file that was written to here: another host has removed it, or it is lost")
@@ -202,9 +212,9 @@ func (m *Manager) reportBusy(in *inode.Inode) {
 		ino, _, _ := wire.ParseDataObject(obj.Name)
 		return obj.Pool == pool && ino == in.Ino
 	})
-	waits = waits && (in.Use.Writes+in.Use.Reads > 0 || in.Buffer != nil)
-	if (waits || in.Cap.Progressed) && in.At.IsOpen() {
-		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg, Progressed: in.Cap.Progressed})
+	waits = waits && (in.Use.Writes()+in.Use.Reads() > 0 || in.Buffer != nil)
+	progressed := in.Cap.TakeProgress()
+	if (waits || progressed) && in.At.IsOpen() {
+		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg, Progressed: progressed})
 	}
-	in.Cap.Progressed = false
 }

@@ -20,12 +20,11 @@ const maxTickFlushes = 4
 // reports from time to time, and a stat needs the times. They get the size of the stored data.
 func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 	switch b := in.Buffer; {
-	case !in.Dirty.Is || in.Dirty.NoCap:
-	case b == nil || in.Cap.Implemented&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
+	case !in.Dirty.Flushable():
+	case b == nil || in.Cap.Implemented()&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
 		return in.Attr.Size, true
-	case b.Insist || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since >= m.DirtyExpire:
-		b.Insist = false
-		return min(in.Attr.Size, max(b.Lowest(), b.Stored)), true
+	case b.Insists() || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since() >= m.DirtyExpire:
+		return min(in.Attr.Size, b.TakeStoredSize()), true
 	}
 	return 0, false
 }
@@ -33,36 +32,38 @@ func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 // NewUpdate says which bits the client keeps and wants, with the dirty fields that may be flushed. The
 // caller must send it before it unlocks in.
 func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
-	c, d, a := &in.Cap, &in.Dirty, &in.Attr
-	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID, Seq: c.Applied, Mseq: c.Mseq, Retained: c.Implemented, Wanted: in.Wanted()}
-	if u.Mapped = in.Mapping != nil; in.Delegated() {
+	c, d, a := &in.Cap, &in.Dirty, in.Attr
+	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID(), Seq: c.Applied(), Mseq: c.Mseq(), Retained: c.Implemented(), Wanted: in.Wanted()}
+	u.Mapped = in.Mapping != nil
+	if in.Delegated() {
 		u.Retained |= caps.FileExcl
 	}
 	if mapping := in.Mapping; mapping != nil {
-		u.Stores, u.Undrained = mapping.WriteBacks > 0, mapping.Undrained
-		mapping.Undrained = false
+		u.Stores, u.Undrained = mapping.WriteBacks() > 0, mapping.TakeUndrained()
 	}
-	if c.Reported, u.Claim = u.Wanted, in.Use.Claim(u.Wanted); u.Wanted != 0 {
+	u.Claim = in.Use.Claim(u.Wanted)
+	c.Report(u.Wanted)
+	if u.Wanted != 0 {
 		in.Activate() // a tick lowers it again
 	}
 	m.watchReader(in)
 	if size, ok := m.flushable(in); ok {
-		u.Dirty, u.Set, u.TruncSeq, u.TimeSeq = caps.FileWr, d.Set, in.TruncSeq, in.TimeSeq
+		u.Dirty, u.Set, u.TruncSeq, u.TimeSeq = caps.FileWr, d.Mask(), in.TruncSeq, in.TimeSeq
 		u.Attr = wire.SetAttr{Size: size, Mtime: a.Mtime, Ctime: a.Ctime, Atime: a.Atime}
-		if d.Flushes++; size < a.Size {
-			d.Set, d.Since = wire.SetSize, m.Env.Now()
+		if size < a.Size {
+			d.FlushStored(m.Env.Now())
 		} else {
-			d.Is, d.Set, d.Beyond = false, 0, false
+			d.FlushAll()
 		}
 	}
-	if c.Paused() && d.Is {
+	if c.Paused() && d.Unsent() {
 		u.BufferedSize = a.Size
 	}
 	if m.Env.Wrong.Has(wrong.SizeUnflushed) {
 		m.hideGrowth(u)
 	}
-	if in.Dir != nil && !c.Implemented.Has(caps.FileShared) {
-		u.Names, in.Dir.Keep = in.Dir.Keep, nil
+	if in.Dir != nil && !c.Implemented().Has(caps.FileShared) {
+		u.Names = in.Dir.TakeLeaseRequests()
 	}
 	return u
 }
@@ -85,26 +86,29 @@ func (m *Manager) Update(in *inode.Inode) { m.askRange(in, 0) }
 
 func (m *Manager) askRange(in *inode.Inode, size uint64) {
 	c := &in.Cap
-	if c.ID == 0 {
+	if c.ID() == 0 {
 		return
 	}
 	u := m.NewUpdate(in)
-	if u.WantMax, c.Unsent = size, !in.At.IsOpen(); c.Unsent && size > c.MaxSize {
-		c.AskedSize = 0 // the writer asks again when there is a session
+	u.WantMax = size
+	if in.At.IsOpen() {
+		c.UpdateSent()
+	} else {
+		c.UpdateUnsent(size)
 	}
 	in.At.SendUpdate(u, true)
 }
 
 // FlushDirty sends an update if fields are dirty.
 func (m *Manager) FlushDirty(in *inode.Inode) {
-	if in.Dirty.Is {
+	if in.Dirty.Unsent() {
 		m.Update(in)
 	}
 }
 
 // Report sends an update if fields are dirty, or the wanted caps have changed.
 func (m *Manager) Report(in *inode.Inode) {
-	if in.Dirty.Is || in.Wanted() != in.Cap.Reported {
+	if in.Dirty.Unsent() || in.Wanted() != in.Cap.Reported() {
 		m.Update(in)
 	}
 }
@@ -112,10 +116,10 @@ func (m *Manager) Report(in *inode.Inode) {
 // EndWriting flushes what the last writer leaves and gives up the write caps, so that the next open
 // elsewhere needs no revoke. That may wait for another message, unless others work in the directory.
 func (m *Manager) EndWriting(in *inode.Inode) {
-	if u := &in.Use; u.Opens.Write+u.Writes+u.ParkedWrites+in.Changes.Truncations == 0 && in.Buffer == nil {
+	if in.Use.Opens().Write == 0 && !in.ChangingData() && in.Buffer == nil {
 		m.GiveUp(in, capstate.WriteBits)
 	}
-	if in.Cap.ID != 0 && in.At.IsOpen() && in.Alone() {
+	if in.Cap.ID() != 0 && in.At.IsOpen() && in.Alone() {
 		in.At.SendUpdate(m.NewUpdate(in), false)
 	} else {
 		m.Update(in)
@@ -125,9 +129,10 @@ func (m *Manager) EndWriting(in *inode.Inode) {
 // Flushed notes that a flush is durable.
 func (m *Manager) Flushed(o *op.Op, u *wire.CapUpdate) {
 	m.Inodes.Visit(o, u.Ino, func(in *inode.Inode) {
-		d := &in.Dirty
-		d.Flushes = max(0, d.Flushes-1)
-		d.Resent, in.Inline.Sending = d.Resent && d.Flushes > 0, in.Inline.Sending && u.Inline == nil
+		in.Dirty.FlushDurable()
+		if u.Inline != nil {
+			in.Inline.EndSend()
+		}
 		in.Save()
 		in.Changed.Wake()
 		in.Reconsider()
@@ -138,11 +143,12 @@ func (m *Manager) Flushed(o *op.Op, u *wire.CapUpdate) {
 func (m *Manager) Resending(u *wire.CapUpdate) {
 	switch in := m.Inodes.Get(u.Ino); {
 	case u.Replay:
-		if u.CapID, u.Seq, u.Mseq = 0, 0, 0; in != nil {
-			in.Dirty.Resent, in.Dirty.Unplaced = true, true
+		u.CapID, u.Seq, u.Mseq = 0, 0, 0
+		if in != nil {
+			in.Dirty.FlushReplayed()
 		}
 	case in != nil:
-		u.CapID, u.Seq, u.Mseq, u.Retained = in.Cap.ID, in.Cap.Applied, in.Cap.Mseq, in.Cap.Implemented
+		u.CapID, u.Seq, u.Mseq, u.Retained = in.Cap.ID(), in.Cap.Applied(), in.Cap.Mseq(), in.Cap.Implemented()
 	}
 }
 
@@ -157,23 +163,25 @@ func (m *Manager) Tick(o *op.Op, now int64) {
 
 func (m *Manager) tick(in *inode.Inode, now int64) {
 	if m.Quotas.MayBeUnlinked(in) { // after a failover or a migration, the quota's rank does not know it
-		m.Quotas.Join(in, in.Quota.Unlinked)
+		m.Quotas.Join(in, in.Quota.Unlinked())
 	}
 	d, age := &in.Dirty, m.DirtyExpire
 	if in.Buffer == nil {
 		age /= 2
 	}
-	if d.Flushes >= maxTickFlushes {
+	if d.Flushes() >= maxTickFlushes {
 		return
 	}
-	if due := d.Is && !d.NoCap; due && now-d.Since >= age || !due && in.Wanted() != in.Cap.Reported {
+	if due := d.Flushable(); due && now-d.Since() >= age || !due && in.Wanted() != in.Cap.Reported() {
 		m.Update(in)
 	}
 	// An open file that rests will want no caps before its next use.
-	rests := now-max(in.Use.LastRead, in.Use.LastWrite) >= m.Inodes.WantedDelay && d.Flushes == 0 &&
+	rests := now-max(in.Use.LastRead(), in.Use.LastWrite()) >= m.Inodes.WantedDelay && d.Flushes() == 0 &&
 		!in.Mapping.MayBeDirty() && in.Wanted() == 0
-	if !d.Is && in.Buffer == nil && in.Cap.Reported == 0 && (!in.Use.Opens.Any() || rests) &&
-		(in.Quota.Realm == 0 || !m.Quotas.MayBeUnlinked(in)) {
+	nothingToTell := !d.Unsent() && in.Buffer == nil && in.Cap.Reported() == 0
+	unused := !in.Use.Opens().Any() || rests
+	joinsQuotas := in.Quota.Realm() != 0 && m.Quotas.MayBeUnlinked(in)
+	if nothingToTell && unused && !joinsQuotas {
 		m.Inodes.Active.Remove(in)
 		in.Reconsider()
 	}
@@ -181,14 +189,14 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 
 // watchReader tells the rank when a reader beside another host's writer has paused.
 func (m *Manager) watchReader(in *inode.Inode) {
-	if in.Use.Turn.Watched || !in.Use.FollowsWriter(&in.Cap) || !in.Cap.Pending.Has(caps.FileRd) {
+	if !in.Use.BeginWatch(&in.Cap) {
 		return
 	}
-	in.Use.Turn.Watched = true
 	time.AfterFunc(capstate.ReaderLinger, func() {
 		in.Run("", func(*op.Op) {
-			switch in.Use.Turn.Watched = false; {
-			case m.Sessions.Closing || in.Removed() || !in.Cap.Reported.Has(caps.FileRd):
+			in.Use.EndWatch()
+			switch {
+			case m.Sessions.Closing || in.Removed() || !in.Cap.Reported().Has(caps.FileRd):
 			case in.Wanted().Has(caps.FileRd):
 				m.watchReader(in)
 			default:

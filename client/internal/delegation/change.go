@@ -72,8 +72,12 @@ func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 // lostFs reports whether a change of entries cannot be predicted because another client has taken Fs on
 // dir away. That one may be long gone, which the rank can tell.
 func lostFs(r *wire.Request, dir *inode.Inode) bool {
-	return r.Op.ChangesEntries() && dir != nil && dir.Dir != nil && dir.Cap.ID != 0 && !dir.HasFs() && !dir.HasParts() &&
-		!dir.Dir.Shared && dir.At.IsOpen() && dir.At.Speaks(wire.Level3)
+	if !r.Op.ChangesEntries() || dir == nil || dir.Dir == nil {
+		return false
+	}
+	lost := dir.Cap.ID() != 0 && !dir.HasFs()
+	usedByOthers := dir.HasParts() || dir.Dir.Shared
+	return lost && !usedByOthers && dir.At.IsOpen() && dir.At.Speaks(wire.Level3)
 }
 
 // MakesInode reports whether a request creates one in a directory.
@@ -93,8 +97,9 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 		rank.mu.Unlock()
 		return nil, full
 	}
-	if r.Flags, r.Attr.Ctime, r.GivenIno = wire.ReqAsync, now, p.in.Ino; creates && CreatedType(r) == syscall.S_IFREG {
-		r.Layout = new(p.dir.Dir.Delegation.Layout)
+	r.Flags, r.Attr.Ctime, r.GivenIno = wire.ReqAsync, now, p.in.Ino
+	if creates && CreatedType(r) == syscall.S_IFREG {
+		r.Layout = new(p.dir.Dir.Delegation.Layout())
 	}
 	m.Requests.StartOn(cl, nil, s, r.Ino)
 	rank.mu.Unlock()
@@ -102,20 +107,23 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 	if at := m.Env.Now(); at-m.usedAt.Load() > idleAfter/8 {
 		m.usedAt.Store(at)
 	}
-	if m.Ops.Add(1); r.Op == wire.OpRename {
+	m.Ops.Add(1)
+	if r.Op == wire.OpRename {
 		m.Kernel.Renaming(o, cl, p.dir, cmp.Or(p.newDir, p.dir))
 	}
-	if m.apply(o, cl, p, now); session.MakesFile(r.Op) {
-		p.in.Changes.Creation = &cl.Call
+	m.apply(o, cl, p, now)
+	if session.MakesFile(r.Op) {
+		p.in.Changes.BeginCreation(&cl.Call)
 	}
 	for i, in := range [...]*inode.Inode{p.dir, p.newDir, p.in, p.replaced} {
 		if in == nil {
 			continue
 		}
 		in.Ref()
-		if in.Changes.Async++; i < 2 {
-			in.Dir.Delegation.Ops++
-			if in.Dir.Delegation.UsedAt = m.Env.Now(); r.Op.ChangesEntries() {
+		in.Changes.BeginAsync()
+		if i < 2 {
+			in.Dir.Delegation.Use(m.Env.Now())
+			if r.Op.ChangesEntries() {
 				m.Requests.Outdate(in)
 			}
 		}
@@ -128,7 +136,8 @@ func (m *Manager) number(r *rank, in *inode.Inode) bool {
 	if r.nextIno == r.end {
 		return false
 	}
-	if r.nextIno++; len(r.tickets) > 0 {
+	r.nextIno++
+	if len(r.tickets) > 0 {
 		m.Inodes.Tickets.Put(r.nextIno-1, r.tickets[0])
 		r.tickets = r.tickets[1:]
 	}
@@ -150,7 +159,7 @@ func (m *Manager) leave(o *op.Op, r *wire.Request) (err error) {
 	}
 	for _, ino := range named {
 		m.Inodes.Visit(o, ino, func(in *inode.Inode) {
-			for err == nil && in.Changes.Async > 0 {
+			for err == nil && in.Changes.Async() > 0 {
 				err = in.Wait(o, op.ForJournal)
 			}
 		})
@@ -165,17 +174,18 @@ func (m *Manager) releaseLink(o *op.Op, dir *inode.Inode, r *wire.Request) {
 	free := func() bool {
 		to, _ := m.Requests.Route(r, dir)
 		c := &in.Cap
-		return c.ID != 0 && !c.Revoking && !in.Dirty.Is && c.Implemented.Has(caps.LinkShared) && in.At == to && to.IsOpen()
+		return c.ID() != 0 && !c.Revoking() && !in.Dirty.Unsent() && c.Implemented().Has(caps.LinkShared) && in.At == to && to.IsOpen()
 	}
 	if still, _ := dir.Believes(r.Name); in == nil || still != ino || !free() {
 		return
 	}
 	m.Caps.Distrust(in, caps.LinkShared)
-	in.Cap.Issued &^= caps.LinkShared
+	in.Cap.Withhold(caps.LinkShared)
 	// The kernel lowers the link count of a last name itself. Otherwise other hosts may change the
 	// count from now on, so the kernel must forget it first.
 	if in.KernelTrustsAttrs() && (r.Op == wire.OpRename || in.Attr.Nlink > 1) {
-		if m.Kernel.VoidAttrs(o, in); !free() || in.KernelTrustsAttrs() || in.Cap.Issued.Has(caps.LinkShared) {
+		m.Kernel.VoidAttrs(o, in)
+		if !free() || in.KernelTrustsAttrs() || in.Cap.Issued().Has(caps.LinkShared) {
 			return // something came between, and the rank will ask
 		}
 	}

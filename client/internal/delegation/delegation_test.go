@@ -138,7 +138,7 @@ func TestRefusedChangeFailsTheNextFsync(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
 		w.Refuse(s.delegate(), syscall.ENOSPC)
 		_, known := w.Root.Entry("a")
-		ct.Equal(w, "errors, and the name is known", []any{w.Root.Errors.Last, w.Inodes.Get(100).Errors.Last, known},
+		ct.Equal(w, "errors, and the name is known", []any{w.Root.Errors.Last(), w.Inodes.Get(100).Errors.Last(), known},
 			[]any{syscall.EIO, syscall.EIO, false})
 	})
 }
@@ -159,7 +159,9 @@ func TestTimesArePredictedOnlyWithNothingUnflushed(t *testing.T) {
 		run(t, func(w *ct.World, s scene) {
 			create, then := s.delegate(), wire.Time{Sec: 5}
 			in := w.Inodes.Get(100)
-			in.Dirty.Is = dirty
+			if dirty {
+				in.MarkDirty()
+			}
 			x := s.change(wire.Request{Op: wire.OpSetattr, Ino: 100, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: then}})
 			if dirty {
 				x.Waits()
@@ -167,7 +169,7 @@ func TestTimesArePredictedOnlyWithNothingUnflushed(t *testing.T) {
 			}
 			x.Ends(nil)
 			older := ct.Stat(100, ct.Reader)
-			older.Cap.ID, older.Attr.Mtime = in.Cap.ID, wire.Time{Sec: 9}
+			older.Cap.ID, older.Attr.Mtime = in.Cap.ID(), wire.Time{Sec: 9}
 			w.Reply(create, wire.Reply{Early: true, Target: older})
 			ct.Equal(w, "mtime after the reply to the create", in.Attr.Mtime, then)
 		})

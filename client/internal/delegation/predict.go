@@ -36,12 +36,17 @@ func (p *prediction) undelegated() *inode.Inode {
 
 // certain reports whether the cache knows these attributes of in, and no change of it is under way.
 func certain(in *inode.Inode, mask wire.AttrMask) bool {
-	return in != nil && in.At.IsOpen() && !in.Cap.Revoking && in.Knows(mask) && in.Flags == 0 && in.Attr.Nlink > 0 &&
-		in.Changes.Replays+in.Changes.Truncations == 0 && !in.Changes.EarlyTruncate
+	if in == nil {
+		return false
+	}
+	known := in.At.IsOpen() && !in.Cap.Revoking() && in.Knows(mask)
+	ordinary := in.Flags == 0 && in.Attr.Nlink > 0
+	changing := in.Changes.Replays()+in.Changes.Truncations() != 0 || in.Changes.EarlyTruncate()
+	return known && ordinary && !changing
 }
 
 func certainDir(dir *inode.Inode) bool {
-	return certain(dir, inode.StatMask) && dir.Dir != nil && dir.Changes.Attrs == 0 && !dir.HasParts()
+	return certain(dir, inode.StatMask) && dir.Dir != nil && dir.Changes.Attrs() == 0 && !dir.HasParts()
 }
 
 // certainEntry returns what a name leads to, if the delegation of dir would cover it.
@@ -66,9 +71,9 @@ func (m *Manager) predict(o *op.Op, r *wire.Request) (p prediction, ok bool) {
 	}
 	switch r.Op {
 	case wire.OpUnlink:
-		return p, !p.in.IsDir() && p.in.Changes.Attrs == 0 && p.expected(r)
+		return p, !p.in.IsDir() && p.in.Changes.Attrs() == 0 && p.expected(r)
 	case wire.OpRmdir:
-		empty := p.in.IsDir() && p.in.Attr.Size == 0 && p.in.AsDir().Timeouts.Changing == 0
+		empty := p.in.IsDir() && p.in.Attr.Size == 0 && !p.in.AsDir().Timeouts.Changing()
 		return p, empty && certainDir(p.in) && p.expected(r)
 	case wire.OpRename:
 		return m.predictRename(o, r, p)
@@ -99,20 +104,21 @@ func (m *Manager) predictLink(o *op.Op, r *wire.Request, p prediction) (predicti
 		p.newDir = from
 	}
 	return p, ok && from.At == p.dir.At && from.At.Speaks(wire.Level3) && !p.in.IsDir() && p.in.Attr.Nlink == 1 &&
-		p.in.Changes.Attrs == 0
+		p.in.Changes.Attrs() == 0
 }
 
 // predictRename leaves directories to the rank: they can form a cycle, or have replicas.
 func (m *Manager) predictRename(o *op.Op, r *wire.Request, p prediction) (_ prediction, ok bool) {
 	to := m.Inodes.Lock(o, r.NewDir)
-	if p.in.IsDir() || p.in.Changes.Attrs > 0 || !certainDir(to) || to.At != p.dir.At {
+	if p.in.IsDir() || p.in.Changes.Attrs() > 0 || !certainDir(to) || to.At != p.dir.At {
 		return p, false
 	}
-	if p.replaced, ok = m.certainEntry(o, to, r.NewName); to != p.dir {
+	p.replaced, ok = m.certainEntry(o, to, r.NewName)
+	if to != p.dir {
 		p.newDir = to
 	}
 	if old := p.replaced; old != nil {
-		ok = ok && r.RenameFlags == 0 && old != p.in && !old.IsDir() && old.Changes.Attrs == 0
+		ok = ok && r.RenameFlags == 0 && old != p.in && !old.IsDir() && old.Changes.Attrs() == 0
 	}
 	return p, ok && r.RenameFlags&^wire.RenameNoReplace == 0 && p.expected(r)
 }
@@ -142,14 +148,15 @@ func CreatedType(r *wire.Request) uint32 {
 
 func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool) {
 	in := m.Inodes.Lock(o, r.Ino)
-	if r.Op == wire.OpTmpfile || in == nil || in.Changes.Attrs > 1 || r.Expect != nil && in.Attr.UID != r.UID {
+	if r.Op == wire.OpTmpfile || in == nil || in.Changes.Attrs() > 1 || r.Expect != nil && in.Attr.UID != r.UID {
 		return p, false // r itself is one of the changes
 	}
 	if p.dir, ok = m.certainParent(o, in); !ok || !in.Knows(wire.MaskXattr) {
 		return p, false
 	}
 	newRank := in.At.Speaks(wire.Level3)
-	if p.in = in; r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
+	p.in = in
+	if r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
 		return p, newRank && certainShrink(in, r)
 	} else if r.Op == wire.OpSetattr {
 		return p, r.Set&^(wire.SetOwnerAndMode|wire.SetTimes) == 0 && (r.Set&wire.SetTimes == 0 || newRank && certainTimes(in))
@@ -163,24 +170,25 @@ func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool
 
 // certainTimes reports whether everything that changes the times of in has been sent.
 func certainTimes(in *inode.Inode) bool {
-	return in.Knows(wire.MaskFile) && !in.Unflushed() && in.Use.Writes+in.Use.ParkedWrites == 0 && !in.Mapping.MayBeDirty() &&
-		(in.Dir == nil || in.Dir.Timeouts.Changing == 0 && !in.HasParts())
+	dataMayChange := in.Use.Writes()+in.Use.ParkedWrites() != 0 || in.Mapping.MayBeDirty()
+	entriesMayChange := in.Dir != nil && (in.Dir.Timeouts.Changing() || in.HasParts())
+	return in.Knows(wire.MaskFile) && !in.Unflushed() && !dataMayChange && !entriesMayChange
 }
 
 // certainShrink reports whether r removes stored data from a file that no I/O is using.
 func certainShrink(in *inode.Inode, r *wire.Request) bool {
-	return r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize && in.IsFile() && certainTimes(in) &&
-		r.Attr.Size < in.Attr.Size && in.Use.Reads+in.Use.ParkedReads == 0 && in.Cap.Issued.Has(caps.FileShared) &&
-		!in.Inline.Is && in.Dirty.Flushes == 0 && in.Mapping == nil
+	sizeOnly := r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize
+	removesObjects := in.IsFile() && r.Attr.Size < in.Attr.Size && !in.Inline.Active()
+	rankIsCurrent := certainTimes(in) && in.Dirty.Flushes() == 0 && in.HasFs()
+	unused := in.Use.Reads()+in.Use.ParkedReads() == 0 && in.Mapping == nil
+	return sizeOnly && removesObjects && rankIsCurrent && unused
 }
 
-// shrink applies such a truncation. I/O then waits for caps, which come when the data is gone. They
-// bring the new TruncSeq too: a predicted one would stay ahead of the rank's if the request were lost.
+// shrink applies such a truncation. I/O then waits for caps, which come when the data is gone.
 func (m *Manager) shrink(in *inode.Inode, size uint64, now wire.Time) {
 	m.Caps.GiveUp(in, wire.TruncateCaps) // the kernel forgets size and times by itself
 	in.PublishFs()
-	in.Attr.Size, in.Attr.Mtime, in.Changes.AsyncTruncate = size, now, true
-	in.Blocks.Forget()
+	in.PredictShrink(size, now)
 }
 
 // apply gives cl its reply, and changes the cache as that would.
@@ -191,36 +199,39 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 		if r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
 			m.shrink(in, r.Attr.Size, now)
 		}
-		applyAttrs(in, r, now)
+		in.PredictAttrs(r, now)
 		cl.Reply.Target = &wire.InodeStat{Ino: in.Ino, Attr: wire.Attr{Ctime: now}, HasXattrs: true}
 		return
 	}
 	x, d := reply.Inodes{Named: p.dir, NewDir: to}, &p.dir.Dir.Delegation
 	if MakesInode(r.Op) {
-		if x.Target, cl.Reply.Target = in, newStat(r, p.dir, now); p.dir.Attr.Size < wire.MaxInlineEntries {
-			cl.Reply.InlineMax = d.InlineMax
+		x.Target, cl.Reply.Target = in, newStat(r, p.dir, now)
+		if p.dir.Attr.Size < wire.MaxInlineEntries {
+			cl.Reply.InlineMax = d.InlineMax()
 		}
 	} else if r.Op == wire.OpLink {
 		x.Target, cl.Reply.Target = in, &wire.InodeStat{Ino: in.Ino, Attr: wire.Attr{Ctime: now}}
 	}
-	switch m.Replies.Apply(o, cl, x); r.Op {
+	m.Replies.Apply(o, cl, x)
+	switch r.Op {
 	case wire.OpUnlink, wire.OpRmdir:
 		m.unlink(p.dir, in, now)
 	case wire.OpRename:
-		countEntry(p.dir, in, -1, now)
-		if countEntry(to, in, +1, now); p.replaced != nil {
+		p.dir.PredictEntries(in, -1, now)
+		to.PredictEntries(in, +1, now)
+		if p.replaced != nil {
 			m.unlink(to, p.replaced, now)
 		}
-		in.Quota = to.Quota
-		setCtime(in, now)
+		in.Quota.Inherit(&to.Quota)
+		in.PredictCtime(now)
 	case wire.OpLink:
-		countEntry(p.dir, in, +1, now)
-		in.Attr.Nlink, in.Embedded = in.Attr.Nlink+1, false
-		setCtime(in, now)
+		p.dir.PredictEntries(in, +1, now)
+		in.PredictLink(now)
 	default:
-		in.Quota = p.dir.Quota
-		if countEntry(p.dir, in, +1, now); r.Op == wire.OpMkdir {
-			m.hold(in, d.Layout, d.InlineMax)
+		in.Quota.Inherit(&p.dir.Quota)
+		p.dir.PredictEntries(in, +1, now)
+		if r.Op == wire.OpMkdir {
+			m.take(in, d.Layout(), d.InlineMax())
 		}
 	}
 }
@@ -251,47 +262,9 @@ func newStat(r *wire.Request, dir *inode.Inode, now wire.Time) *wire.InodeStat {
 	return st
 }
 
-// countEntry adds an entry to the attributes of a directory, or removes one.
-func countEntry(dir, entry *inode.Inode, n int, now wire.Time) {
-	if dir.Attr.Size += uint64(n); entry.IsDir() {
-		dir.Attr.Nlink += uint32(n)
-	}
-	dir.Attr.Mtime, dir.Fresh = now, dir.Fresh|wire.MaskFile
-	setCtime(dir, now)
-}
-
 func (m *Manager) unlink(dir, in *inode.Inode, now wire.Time) {
-	countEntry(dir, in, -1, now)
-	in.Attr.Nlink, in.Quota.Unlinked, in.Embedded = 0, true, false
+	dir.PredictEntries(in, -1, now)
+	in.PredictUnlink()
 	m.Quotas.Join(in, false)
-	setCtime(in, now)
-}
-
-func setCtime(in *inode.Inode, now wire.Time) {
-	in.Attr.Ctime = wire.MaxTime(in.Attr.Ctime, now)
-	in.Save()
-}
-
-// applyAttrs applies a setattr, setxattr or rmxattr.
-func applyAttrs(in *inode.Inode, r *wire.Request, now wire.Time) {
-	a := &in.Attr
-	if r.Op != wire.OpSetattr {
-		out := xattr.Apply(r, a.Mode, in.Xattrs)
-		if !out.Changed {
-			return
-		} else if out.Mode != a.Mode && in.Kernel.Lookups > 0 {
-			in.Kernel.Auth.Change(false) // no reply tells it
-		}
-		a.Mode, in.Xattrs, in.HasACL = out.Mode, out.List, xattr.HasACL(out.List)
-	} else if a.Mode, a.UID, a.GID = r.OwnerAndMode(a.Mode, a.UID, a.GID); r.Set&wire.SetMode != 0 {
-		in.Xattrs = xattr.Chmod(a.Mode, in.Xattrs)
-	}
-	atime, mtime := in.SetTimes(r.Set, r.Attr, now)
-	if atime { // the rank counts each, but not the mtime of a directory
-		in.TimeSeq++
-	}
-	if mtime && !in.IsDir() {
-		in.TimeSeq++
-	}
-	setCtime(in, now)
+	in.PredictCtime(now)
 }

@@ -67,7 +67,7 @@ type directory struct {
 // lasts reports whether the period does. Fc comes back only on request, so no gap goes unnoticed.
 func (d *directory) lasts() bool {
 	in := d.in
-	return in.Cap.Issued.Has(caps.FileShared|caps.FileCache) && in.At == d.session && in.At.LinkGen == d.link &&
+	return in.Cap.Issued().Has(caps.FileShared|caps.FileCache) && in.At == d.session && in.At.LinkGen == d.link &&
 		in.Age() == d.age && !in.HasParts()
 }
 
@@ -78,7 +78,8 @@ func (c *Caps) current(dir *inode.Inode) *directory {
 	}
 	c.mu.Lock()
 	d := c.dirs[dir.Ino]
-	if c.mu.Unlock(); d != nil && !d.lasts() {
+	c.mu.Unlock()
+	if d != nil && !d.lasts() {
 		c.end(d)
 		return nil
 	}
@@ -132,7 +133,8 @@ func (c *Caps) Reading(dir *inode.Inode) {
 	*next = math.MaxInt64
 	dir.Go("read delegation", func(o *op.Op) {
 		err := c.Live.Requests.Run(o, &wire.Request{Op: wire.OpGetattr, Ino: dir.Ino, Want: caps.FileCache})
-		if *next = c.Live.Env.Now() + askEvery; err != nil {
+		*next = c.Live.Env.Now() + askEvery
+		if err != nil {
 			c.Live.Env.Log.Debug().Err(err).Stringer("ino", dir.Ino).Msg("ask for a read delegation")
 			return
 		}
@@ -157,16 +159,16 @@ func memory(name string, st *wire.InodeStat) int64 {
 	return int64(fileBytes + len(name) + len(st.InlineData) + xattr.Bytes(st.Xattrs))
 }
 
-// Keep precedes the release of a cap. Without room it keeps the files that it has: in a dataset that is
+// Retire precedes the release of a cap. Without room it keeps the files that it has: in a dataset that is
 // read again and again, no others are worth more.
-func (c *Caps) Keep(in *inode.Inode) {
+func (c *Caps) Retire(in *inode.Inode) {
 	if c.Limit == 0 || in.ContentVersion() == 0 || !in.Knows(wire.MaskAll) || !in.Embedded || in.Clone || in.Unsettled() {
 		return
 	}
 	at := in.Location()
 	st := &wire.InodeStat{Ino: in.Ino, Valid: wire.MaskAll, Attr: in.Attr, TruncSeq: in.TruncSeq, TimeSeq: in.TimeSeq,
-		HasXattrs: true, HasACL: in.HasACL, Xattrs: in.Xattrs, Flags: in.Flags, Realm: in.Quota.Realm, Embedded: true,
-		Ticket: c.Live.Inodes.Tickets.Of(in.Ino), InlineData: in.Inline.Data, ContentVersion: in.Version}
+		HasXattrs: true, HasACL: in.HasACL, Xattrs: in.Xattrs, Flags: in.Flags, Realm: in.Quota.Realm(), Embedded: true,
+		Ticket: c.Live.Inodes.Tickets.Of(in.Ino), InlineData: in.Inline.Data(), ContentVersion: in.Version}
 	st.SetFileLayout(in.Layout)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,15 +187,17 @@ func (c *Caps) Wake(o *op.Op, dir *inode.Inode, name string) *inode.Inode {
 	}
 	c.mu.Lock()
 	kept := d.files[name]
-	if c.mu.Unlock(); kept == nil {
+	c.mu.Unlock()
+	if kept == nil {
 		return nil
 	}
 	in := c.Live.Inodes.LockBy(o, c.Live.Inodes.Ensure, kept.Ino)
-	if c.current(dir) != d || !dir.Usable() || in.Cap.Revoking {
+	if c.current(dir) != d || !dir.Usable() || in.Cap.Revoking() {
 		in.Reconsider()
 		return nil
 	}
-	if d.usedAt = c.Live.Env.Now(); in.Cap.ID == 0 {
+	d.usedAt = c.Live.Env.Now()
+	if in.Cap.ID() == 0 {
 		st := *kept
 		st.Cap = &wire.Cap{ID: unconfirmed, Pending: wire.DormantCaps, Inline: st.InlineData != nil}
 		c.Live.ApplyStat(dir.At, in, &st)
@@ -213,12 +217,14 @@ func (c *Caps) announce(dir *inode.Inode, name string, in *inode.Inode) {
 	in.Go("wake caps", func(o *op.Op) {
 		err := requests.Finish(o, cl)
 		cl.Release()
-		if c.waking.Add(-1); in.Cap.ID != unconfirmed {
+		c.waking.Add(-1)
+		if in.Cap.ID() != unconfirmed {
 			return
 		}
 		// The session has lapsed or ended, or the file has left the path of its key.
 		c.Live.Env.Log.Debug().Err(err).Stringer("ino", in.Ino).Msg("the rank has not confirmed a dormant cap")
-		if in.Cap.Pending, in.Cap.Surrendered = 0, true; !in.Cap.Revoking {
+		in.Cap.Surrender()
+		if !in.Cap.Revoking() {
 			c.Live.Revoke(in)
 		}
 		dir.Lock(o)
@@ -250,7 +256,8 @@ func (c *Caps) Tick(o *op.Op, now int64) {
 		if c.current(d.in) == d && now-d.usedAt > idleAfter && !c.fits(c.Limit/8) {
 			c.end(d)
 		}
-		if o.Unlock(mark); i+1 >= of {
+		o.Unlock(mark)
+		if i+1 >= of {
 			return
 		}
 	}

@@ -92,42 +92,28 @@ func (m Mode) Caps() (want, must caps.Bits) {
 	return want, must
 }
 
-func (f *Files) count(h *inode.Handle, n int) {
-	opens := &h.Inode.Use.Opens
-	before := opens.Read+opens.Write > 0
-	add := func(count *int, counts bool) {
-		if counts {
-			*count += n
-		}
-	}
-	add(&opens.Read, h.Read)
-	add(&opens.Write, h.Write)
-	add(&opens.ReadWrite, h.Read && h.Write)
-	add(&opens.Append, h.Append)
-	if add(&opens.Lazy, h.Lazy); before != (opens.Read+opens.Write > 0) {
-		f.OpenFiles.Add(int64(n))
-	}
-}
-
 // NewHandle opens an inode without any check or request.
 func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 	h := &inode.Handle{Inode: in, Life: f.Sessions.Life, Read: m.Read, Write: m.Write, Append: m.Append}
-	if in.Errors.Reported { // otherwise it reports a loss that nobody has heard of, as Linux does
-		h.ErrorsSeen = in.Errors.Seq
-	}
+	h.SkipReportedErrors()
 	in.Ref()
-	if f.count(h, +1); m.Read {
-		in.Use.LastRead = f.Env.Now()
+	if in.Use.Open(h.Opens()) {
+		f.OpenFiles.Add(1)
+	}
+	if m.Read {
+		in.Use.NoteRead(f.Env.Now())
 	}
 	if m.Write {
-		in.Use.LastWrite = f.Env.Now() - int64(60*time.Millisecond)
+		in.Use.NoteWrite(f.Env.Now() - int64(60*time.Millisecond))
 	}
 	if in.IsFile() {
-		if in.Activate(); f.ForceLazy {
+		in.Activate()
+		if f.ForceLazy {
 			f.SetLazy(h)
 		}
-		h.Direct = !h.Read || h.Append || in.Cap.Issued&(caps.FileShared|caps.FileExcl) == 0 || h.Write
-		h.Keep = in.Cap.Issued.Has(caps.FileCache) && !in.Kernel.OldPages
+		shared := in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0
+		current := in.Cap.Issued().Has(caps.FileCache) && !in.Kernel.OldPages()
+		h.ChooseCaching(!h.Read || h.Write || h.Append || shared, current)
 		f.Kernel.Opened(h)
 	}
 	return h
@@ -159,23 +145,23 @@ func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*i
 // Release closes a handle. It waits for nothing: close promises no more than write did.
 func (f *Files) Release(h *inode.Handle) {
 	in := h.Inode
-	if f.count(h, -1); h.Write && in.Use.Opens.Write == 0 {
+	if in.Use.Close(h.Opens()) {
+		f.OpenFiles.Add(-1)
+	}
+	if h.Write && in.Use.Opens().Write == 0 {
 		in.Blocks.KeepTotalOnly()
 	}
-	if h.Saved != nil {
-		f.Env.State.Files.Remove(h.Saved)
-	}
-	h.Lazy, h.Saved = false, nil
+	h.Close()
 	f.Kernel.Closed(in)
 	f.Ahead.End(&h.Stream)
 	f.DropCached(in)
 	switch {
-	case !in.At.IsOpen() || in.Cap.Revoking:
+	case !in.At.IsOpen() || in.Cap.Revoking():
 	case in.Buffer != nil:
-		if in.Use.Opens.Write == 0 && !in.Alone() {
+		if in.Use.Opens().Write == 0 && !in.Alone() {
 			f.Data.Flush(in) // another host may wait for the data
 		}
-	case in.Dirty.Is || h.Write && in.Use.Opens.Write == 0 && in.Cap.Reported&capstate.WriteBits != 0:
+	case in.Dirty.Unsent() || h.Write && in.Use.Opens().Write == 0 && in.Cap.Reported()&capstate.WriteBits != 0:
 		f.Caps.EndWriting(in)
 	}
 	in.Unref()
@@ -184,16 +170,14 @@ func (f *Files) Release(h *inode.Handle) {
 // SetLazy lets a handle buffer under Fl although other hosts use the file. They see the data after
 // fsync, close or an unlock. The buffer never outlives Fw, so sizes and truncation stay exact.
 func (f *Files) SetLazy(h *inode.Handle) {
-	if h.Write && !h.Lazy {
-		h.Lazy = true
-		h.Inode.Use.Opens.Lazy++
+	if h.BecomeLazy() {
 		f.usedLazy.Store(true)
 	}
 }
 
 // buffersShared reports whether other hosts may use the file without a revoke of its buffer.
 func buffersShared(in *inode.Inode) bool {
-	return in.Buffer != nil && !in.Cap.Implemented.Has(caps.FileBuffer) && in.Cap.Region == nil
+	return in.Buffer != nil && !in.Cap.Implemented().Has(caps.FileBuffer) && in.Cap.Region() == nil
 }
 
 // BeforeClose stores the lazy writes to a handle's file.
@@ -231,7 +215,7 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle) error {
 	if err == nil {
 		err = f.AnnouncePages(o, in)
 	}
-	if err == nil && in.Dirty.Is && in.Cap.ID == 0 { // a rank that has lost the file must hear of it first
+	if err == nil && in.Dirty.Unsent() && in.Cap.ID() == 0 { // a rank that has lost the file must hear of it first
 		err = f.Caps.Need(o, in, h, caps.FileWr)
 	}
 	if err != nil {

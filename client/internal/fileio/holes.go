@@ -25,7 +25,7 @@ func (f *Files) settle(o *op.Op, h *inode.Handle) (size uint64, err error) {
 		bits = caps.FileWr
 	}
 	if err = h.Lost(); err == nil && in.IsFile() {
-		if err = f.Caps.Need(o, in, h, bits); err == nil && in.Kernel.Pages && in.Use.Opens.ReadWrite > 0 {
+		if err = f.Caps.Need(o, in, h, bits); err == nil && in.Kernel.Pages() && in.Use.Opens().ReadWrite > 0 {
 			err = f.Kernel.WriteBack(o, in, extent.Whole)
 		}
 		if err == nil {
@@ -40,7 +40,7 @@ func (f *Files) settle(o *op.Op, h *inode.Handle) (size uint64, err error) {
 
 // dataIn lists the parts of r that hold data, in order.
 func (f *Files) dataIn(o *op.Op, in *inode.Inode, r extent.Range) (data []extent.Range, err error) {
-	if in.Inline.Is {
+	if in.Inline.Active() {
 		return []extent.Range{r}, nil
 	}
 	spans, batch, err := f.callSpans(o, in, wire.ObjExtents, r)
@@ -66,7 +66,7 @@ func (f *Files) dataIn(o *op.Op, in *inode.Inode, r extent.Range) (data []extent
 func (f *Files) Seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (uint64, error) {
 	in := h.Inode
 	size, err := f.settle(o, h)
-	switch dense := !in.IsFile() || in.Inline.Is; {
+	switch dense := !in.IsFile() || in.Inline.Active(); {
 	case err != nil || off >= size:
 		return 0, cmp.Or(err, error(syscall.ENXIO))
 	case dense && hole:
@@ -101,13 +101,13 @@ func (f *Files) nextHole(o *op.Op, in *inode.Inode, at, size uint64) (uint64, er
 // because a copy crosses a long one in many calls.
 func (f *Files) nextData(o *op.Op, in *inode.Inode, off, size uint64) (uint64, error) {
 	b := &in.Blocks
-	version, cacheable := b.Version, in.Buffer == nil && in.Knows(wire.MaskFile) && size == in.Attr.Size
-	if cacheable && b.Hole.Overlaps(extent.At(off, 1)) {
-		return b.Hole.End, nil
+	version, cacheable := b.Version(), in.Buffer == nil && in.Knows(wire.MaskFile) && size == in.Attr.Size
+	if cacheable && b.Hole().Overlaps(extent.At(off, 1)) {
+		return b.Hole().End, nil
 	}
 	at, err := f.findData(o, in, off, size)
-	if err == nil && cacheable && b.Version == version {
-		b.Hole = extent.Between(off, at)
+	if err == nil && cacheable {
+		b.FoundHole(extent.Between(off, at), version)
 	}
 	return at, err
 }
@@ -118,7 +118,8 @@ func (f *Files) findData(o *op.Op, in *inode.Inode, off, size uint64) (found uin
 	first, _, _ := layout.Locate(off)
 	indexes := []uint64{first}
 	next, _ := layout.Objects(off, size)
-	if found = size; next == first {
+	found = size
+	if next == first {
 		next++
 	}
 	for perPG := uint32(1); err == nil; perPG = min(4*perPG, wire.MaxListed) {
@@ -179,7 +180,8 @@ type rangeCopy struct {
 // Copy copies up to n bytes with their holes, and says how many. It locks one file at a time.
 func (f *Files) Copy(o *op.Op, from *inode.Handle, fromOff uint64, to *inode.Handle, toOff, n uint64) (uint64, error) {
 	cp := rangeCopy{Files: f, o: o, from: from, to: to, at: fromOff, shift: toOff - fromOff}
-	if cp.with(to); !from.Read || !to.Write || to.Append {
+	cp.with(to)
+	if !from.Read || !to.Write || to.Append {
 		return 0, syscall.EBADF
 	}
 	size, err := f.settle(o, cp.with(from))

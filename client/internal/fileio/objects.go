@@ -26,7 +26,7 @@ const (
 
 // CallObjects sends a vector to each of some objects of in. The result for an absent one is nil.
 func (f *Files) CallObjects(o *op.Op, in *inode.Inode, indexes []uint64, vector func(index uint64) []wire.ObjOp) ([][]wire.ObjResult, error) {
-	in.Inline.Max = 0 // it may write
+	in.Inline.Forbid() // it may write
 	requests, mutates := make([]objio.Request, len(indexes)), false
 	for i, index := range indexes {
 		requests[i] = objio.Request{Object: in.Object(index), Ops: vector(index)}
@@ -100,7 +100,8 @@ type BlockCount struct {
 // the count is taken as data.
 func (n BlockCount) Apply(a inode.Attr) inode.Attr {
 	if n.counted && a.TTL == 0 {
-		if a.Blocks = n.blocks; a.Size > n.size {
+		a.Blocks = n.blocks
+		if a.Size > n.size {
 			a.Blocks += extent.Between(n.size, a.Size).Space() / 512
 		}
 	}
@@ -118,14 +119,14 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 		return BlockCount{n, size, true}, nil
 	}
 	if !forStat {
-		if b.Reads++; b.Reads < readsPerCount || !in.Knows(wire.MaskFile) || in.MayHaveDirtyHoles() {
+		if b.Revalidated() < readsPerCount || !in.Knows(wire.MaskFile) || in.MayHaveDirtyHoles() {
 			return none, nil
 		}
 	}
 	if err := f.collectWrites(o, in); err != nil {
 		return none, err
 	}
-	m, version, cacheable := b.Detail, b.Version, in.Knows(wire.MaskFile)
+	m, version, cacheable := b.Detail(), b.Version(), in.Knows(wire.MaskFile)
 	if cacheable {
 		size = in.Attr.Size
 	}
@@ -136,24 +137,23 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 	if err == nil {
 		err = f.resolveBlocks(o, in, m, size)
 	}
-	if err == nil && cacheable && b.Version == version {
-		if b.Detail = m; in.Use.Opens.Write == 0 {
-			b.KeepTotalOnly()
-		}
+	if err == nil && cacheable {
+		b.Counted(m, version, in.Use.Opens().Write > 0)
 	}
 	return BlockCount{m.Bytes / 512, size, true}, err
 }
 
 // collectWrites gets all data of in to where it is counted: to this client's buffer or to the OSDs.
 func (f *Files) collectWrites(o *op.Op, in *inode.Inode) error {
-	if holes := in.Kernel.Holes; in.MayHaveDirtyHoles() {
-		if err := f.Kernel.WriteBack(o, in, holes.Range); err != nil {
+	if in.MayHaveDirtyHoles() {
+		holes, reads := in.Kernel.Holes.ToFlush()
+		if err := f.Kernel.WriteBack(o, in, holes); err != nil {
 			return err
 		}
-		in.Kernel.Holes.Flushed = max(in.Kernel.Holes.Flushed, holes.Read)
+		in.Kernel.Holes.Flushed(reads)
 	}
 	// Another host reports its size without giving up Fb. Each of these bits excludes that Fb.
-	if in.Cap.Issued&(caps.FileShared|caps.FileExcl|caps.FileRd|caps.FileWr|caps.FileBuffer) != 0 && in.Usable() {
+	if in.Cap.Issued()&(caps.FileShared|caps.FileExcl|caps.FileRd|caps.FileWr|caps.FileBuffer) != 0 && in.Usable() {
 		return nil
 	}
 	return f.Caps.Need(o, in, nil, caps.FileRd)

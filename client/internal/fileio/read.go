@@ -34,7 +34,8 @@ func (f *Files) Read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		}
 		life := f.Sessions.Life
 		data, err := f.read(o, h, r, page)
-		if f.Sessions.CheckFence(o, life, err); life == f.Sessions.Life || !errors.Is(err, objio.ErrObject) {
+		f.Sessions.CheckFence(o, life, err)
+		if life == f.Sessions.Life || !errors.Is(err, objio.ErrObject) {
 			f.Usage.Moved(h.Inode, usage.ActorOf(o), len(data), 0)
 			return data, err
 		}
@@ -48,7 +49,8 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 	} else if in.InSnapshot() {
 		return f.readImmutable(o, h, r, page)
 	}
-	if in.Use.LastRead = f.Env.Now(); in.Cap.Reported == 0 {
+	in.Use.NoteRead(f.Env.Now())
+	if in.Cap.Reported() == 0 {
 		in.Activate() // a tick tells the rank what it wants
 	}
 	if page {
@@ -60,19 +62,29 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		return data, err
 	}
 	counted := in.Holds(caps.FileRd)
-	count := func(n int) {
+	beginRead := func() {
 		if counted {
-			if in.Use.Reads += n; n < 0 && in.Use.Reads == 0 {
-				in.Changed.Wake()
-			}
+			in.Use.BeginRead()
 		}
 	}
-	count(+1)
-	defer count(-1)
+	endRead := func() {
+		if counted && in.Use.EndRead() {
+			in.Changed.Wake()
+		}
+	}
+	// The rank may need Fr back before it can answer, and a revoke waits for the counted reads.
+	fetchSize := func() error {
+		endRead()
+		defer beginRead()
+		return f.Requests.Fetch(o, in, wire.MaskFile)
+	}
+	beginRead()
+	defer endRead()
 	for {
 		exact, size := in.Knows(wire.MaskFile), in.Attr.Size
 		if exact {
-			if r.End = min(r.End, size); r.Off >= size {
+			r.End = min(r.End, size)
+			if r.Off >= size {
 				return nil, nil
 			}
 			if data, err := f.readCached(o, h, r, page); data != nil || err != nil {
@@ -83,11 +95,8 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		if !exact && r.End > size && errors.Is(err, syscall.EIO) {
 			// A file that was open when a PG was given up has bytes past its end marked as lost.
 			if !page {
-				count(-1)
-				fetched := f.Requests.Fetch(o, in, wire.MaskFile)
-				count(+1)
-				if fetched != nil {
-					return nil, fetched
+				if err := fetchSize(); err != nil {
+					return nil, err
 				}
 			}
 			if r.Off >= in.Attr.Size {
@@ -102,9 +111,7 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		// Another host may have made the file longer. The bytes that are there count, and the rank is
 		// asked before a direct read says that the file ends.
 		if end = max(end, size); !page && end < r.End {
-			count(-1)
-			err := f.Requests.Fetch(o, in, wire.MaskFile)
-			if count(+1); err != nil {
+			if err := fetchSize(); err != nil {
 				return nil, err
 			}
 		}
@@ -122,7 +129,7 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 // must read the objects itself. No revoke waits for read-ahead: it outdates the chunks instead.
 func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool) (data []byte, err error) {
 	in := h.Inode
-	if o.Uncached || in.Use.Opens.Read == 0 || !in.Cap.Issued.Has(caps.FileRd|caps.FileCache) {
+	if o.Uncached || in.Use.Opens().Read == 0 || !in.Cap.Issued().Has(caps.FileRd|caps.FileCache) {
 		return nil, nil
 	}
 	plan, fetch := f.Ahead.Plan(&in.Ahead, &h.Stream, f.describe(in, r, page)), f.fetcher(in)
@@ -160,7 +167,7 @@ func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool)
 }
 
 func (f *Files) describe(in *inode.Inode, r extent.Range, page bool) *readahead.Read {
-	return &readahead.Read{Range: r, Layout: in.Layout, Size: in.Attr.Size, Version: in.Blocks.Version, Page: page,
+	return &readahead.Read{Range: r, Layout: in.Layout, Size: in.Attr.Size, Version: in.Blocks.Version(), Page: page,
 		Buffered: in.Buffer.Holds, Limit: f.CacheLimit(), Now: f.Env.Now()}
 }
 
@@ -187,7 +194,7 @@ func (f *Files) Prefetch(o *op.Op, in *inode.Inode) {
 
 // DropCached empties the read cache of a file, unless that is open for reading.
 func (f *Files) DropCached(in *inode.Inode) {
-	if in.Use.Opens.Read == 0 {
+	if in.Use.Opens().Read == 0 {
 		f.Ahead.Drop(in.Ahead, extent.Whole, 0)
 		in.Ahead = nil
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
-	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/wire"
@@ -42,68 +41,80 @@ func (f *Files) Resize(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Cal
 	if err := f.Quotas.Resize(o, &charge, in, size); err != nil {
 		return nil, err
 	}
-	// A file with pages that have no base grows under Fx. The rank would take Fb away for a truncation,
-	// and the kernel writes no page back during one (F4).
-	if in.Mapping.HasBaseless() && r.Set&^(wire.SetMtimeNow|wire.SetKillSuid) == wire.SetSize && size >= in.Attr.Size &&
-		in.Flags == 0 && in.Cap.Issued.Has(caps.FileExcl|caps.FileWr) && in.Attr.Mode&permission.SetIDBits == 0 {
-		end, err := f.Caps.AdmitWrite(o, &inode.Handle{Inode: in, Life: f.Sessions.Life}, size, 0, false)
-		if err == nil {
-			in.Blocks.Forget()
-			in.Wrote(end)
-			in.SaveSetAttrs()
-		}
-		return nil, err
+	if f.truncateWay(in, r, growAsWrite) == growAsWrite {
+		return nil, f.grow(o, in, size)
 	}
 	cl, err := f.truncate(o, in, r)
-	in.Kernel.Size.Truncater, in.Kernel.Size.TruncatedAt = o.PID, f.Env.Now()
+	in.Kernel.TruncatedBy(o.PID, f.Env.Now())
 	return cl, err
 }
 
-// truncate gives up within the request all caps that the rank would have to revoke. While the request
-// waits the kernel holds write-back of the inode, and an invalidation could block on that (F4, B12).
+// grow carries out growAsWrite.
+func (f *Files) grow(o *op.Op, in *inode.Inode, size uint64) error {
+	end, err := f.Caps.AdmitWrite(o, &inode.Handle{Inode: in, Life: f.Sessions.Life}, size, 0, false)
+	if err != nil {
+		return err
+	}
+	in.Blocks.Forget()
+	in.Wrote(end)
+	in.SaveSetAttrs()
+	return nil
+}
+
+// truncate changes the size in one of the ways after growAsWrite.
 func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Call, error) {
 	if err := f.Permit.AddSetIDLoss(o, in, r); err != nil {
 		return nil, err
 	}
 	defer f.Atimes.Carry(in, r.Set)
-	if f.resizeLocally(in, r) {
+	if f.truncateWay(in, r, resizeInCache) == resizeInCache {
+		if r.Attr.Size < in.Attr.Size {
+			f.Data.Truncate(in, r.Attr.Size)
+		}
+		in.ResizeLocally(r.Attr.Size)
 		return nil, nil
 	}
 	if cl, err := f.TryAsync(o, r); err != nil {
 		return nil, err
 	} else if cl != nil {
-		kernelResized(in)
+		in.Kernel.Resized(in.Attr.Size)
 		return nil, nil
 	}
+	return f.truncateAtRank(o, in, r)
+}
+
+// truncateAtRank gives up within the request all caps that the rank would have to revoke. While the
+// request waits the kernel holds write-back of the inode, and an invalidation could block on that (F4, B12).
+func (f *Files) truncateAtRank(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Call, error) {
 	if in.Mapping != nil {
-		in.Mapping.KeepsData = r.Attr.Size > 0
+		in.Mapping.BeginTruncate(r.Attr.Size)
 	}
-	in.Changes.Truncations++
-	defer func() { in.Changes.Truncations-- }()
+	in.Changes.BeginTruncate()
+	defer in.Changes.EndTruncate()
 	in.Changed.Wake()
-	if c := &in.Cap; c.Implemented&ioBits != 0 && !c.Revoking && in.At.IsOpen() {
-		c.Issued &^= ioBits
+	if c := &in.Cap; c.Implemented()&ioBits != 0 && !c.Revoking() && in.At.IsOpen() {
+		c.Withhold(ioBits)
 		if err := f.Data.Drain(o, in, true); err != nil {
-			if !c.Revoking {
-				c.Issued = c.Pending
-			}
+			c.Reissue()
 			return nil, err
 		}
-		if !c.Revoking && c.ID != 0 {
+		if !c.Revoking() && c.ID() != 0 {
 			f.Caps.GiveUp(in, ioBits)
 			r.Release = append(r.Release, *f.Caps.NewUpdate(in))
 		}
 	}
-	if f.Caps.FlushDirty(in); r.Attr.Size > in.Attr.Size {
+	f.Caps.FlushDirty(in)
+	if r.Attr.Size > in.Attr.Size {
 		r.Set |= wire.SetSparse
 	}
 	size := r.Attr.Size
 	cl, err := f.sendTruncate(o, in, r)
-	if in.Blocks.Forget(); err == nil {
+	in.Blocks.Forget()
+	if err == nil {
 		if cl == nil {
-			in.Attr.Size = size
+			in.AssumeSize(size)
 		}
-		kernelResized(in)
+		in.Kernel.Resized(in.Attr.Size)
 	}
 	return cl, err
 }
@@ -115,32 +126,36 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 // other host's revoke. The kernel then gets its reply first. The request is queued ahead of the
 // revoke's answer, and local calls on the file wait for its result.
 func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *request.Call, err error) {
-	if !in.Mapping.RevokeAwaitsTruncate() {
+	if f.truncateWay(in, r, answerEarly) == askRank {
 		return f.Requests.Do(o, r)
 	}
 	cl, oldSize, waiting := f.Requests.For(o, r), in.Attr.Size, true
 	var result error
-	cl.Progress, in.Changes.EarlyTruncate = nil, true
+	cl.Progress = nil
+	in.Changes.BeginEarlyTruncate()
 	f.Requests.Start(cl, in)
 	in.Save()
 	in.Go("SETATTR", func(o *op.Op) {
 		result = f.Requests.Finish(o, cl)
-		in.Changes.EarlyTruncate = false
+		in.Changes.EndEarlyTruncate()
 		defer in.Save()
 		in.Blocks.Forget()
-		if in.Changed.Wake(); waiting {
+		in.Changed.Wake()
+		if waiting {
 			return
 		}
-		if cl.Release(); result != nil {
-			in.Attr.Size, in.Kernel.Behind, in.Fresh = oldSize, true, in.Fresh&^wire.MaskFile
+		cl.Release()
+		if result != nil {
+			in.RevertSize(oldSize)
 			in.Fail(result)
 			f.Env.Log.Error().Err(result).Stringer("ino", in.Ino).Msg("a truncation failed after its reply: fsync and close say so")
 		}
 	})
-	for in.Changes.EarlyTruncate && !in.Kernel.Revoking && err == nil {
+	for in.Changes.EarlyTruncate() && !in.Kernel.Draining() && err == nil {
 		err = o.Wait(cl.Reason(), in.Changed.Next())
 	}
-	if waiting = false; in.Changes.EarlyTruncate {
+	waiting = false
+	if in.Changes.EarlyTruncate() {
 		return nil, err
 	}
 	return cl, result
@@ -194,17 +209,17 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 	if err != nil {
 		return err
 	}
-	in.Use.Writes++
+	in.Use.BeginWrite()
 	defer in.EndWrite()
-	in.Use.LastWrite = f.Env.Now()
+	in.Use.NoteWrite(f.Env.Now())
 	var hole extent.Range
-	version := in.Blocks.Version
+	version := in.Blocks.Version()
 	if end := min(r.End, max(size, in.Attr.Size)); zeroes && r.Off < end {
 		hole = extent.Between(r.Off, end)
 		err = f.punch(o, in, hole)
 	}
 	// The blocks of a concurrent write may not be at the OSDs yet.
-	undisturbed := err == nil && in.Blocks.Version == version && in.Buffer == nil && in.Use.Writes == 1
+	undisturbed := err == nil && in.Blocks.Version() == version && in.Buffer == nil && in.Use.Writes() == 1
 	if from, to := in.Layout.Objects(hole.Off, hole.End); undisturbed && to-from <= shortRange {
 		in.Blocks.Punched(from, to)
 	} else {
@@ -223,7 +238,7 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 
 // emptyBuffer waits until bits are held and nothing is buffered, both at once.
 func (f *Files) emptyBuffer(o *op.Op, h *inode.Handle, bits caps.Bits) (err error) {
-	for in := h.Inode; err == nil && (in.Buffer != nil || !in.Cap.Issued.Has(bits)); {
+	for in := h.Inode; err == nil && (in.Buffer != nil || !in.Cap.Issued().Has(bits)); {
 		if err = f.Data.Settle(o, in); err == nil {
 			err = f.Caps.Need(o, in, h, bits)
 		}

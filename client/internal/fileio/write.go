@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -38,17 +37,16 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	if fl.FromMmap {
 		who.UID = in.Attr.UID // the kernel writes such pages for nobody
 	} else if fl.Append {
-		if !h.Append { // F_SETFL after the open
-			h.Append = true
-			in.Use.Opens.Append++
-		}
-		for in.Use.Appending {
+		h.BecomeAppending()
+		for !in.Use.BeginAppend() {
 			if err := in.Wait(o, op.ForTurn); err != nil {
 				return err
 			}
 		}
-		in.Use.Appending = true
-		defer func() { in.Use.Appending = false; in.Changed.Wake() }()
+		defer func() {
+			in.Use.EndAppend()
+			in.Changed.Wake()
+		}()
 	}
 	if err := f.Kernel.Write(o, h, data, off, fl); err != nil {
 		return err
@@ -68,9 +66,9 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 // pause is how long a buffered write is held back, so that write-back keeps up.
 func (f *Files) pause(in *inode.Inode, bytes int) time.Duration {
 	switch {
-	case in.Cap.Tapering:
+	case in.Cap.Tapering():
 		return min(time.Duration(bytes)*time.Microsecond, 100*time.Millisecond)
-	case in.Cap.Revoking:
+	case in.Cap.Revoking():
 		return 0
 	}
 	return f.Data.Budget.Pause(bytes, f.Env.Now())
@@ -82,7 +80,7 @@ func (f *Files) permitWrite(o *op.Op, h *inode.Handle, fl WriteFlags) error {
 		return permission.WriteBack(h)
 	case !fl.Cached || in.Mapping == nil:
 		return f.Permit.Write(o, h, fl.Append, fl.Kill)
-	case in.Cap.Revoking && in.Cap.Implemented.Has(caps.AuthShared) && in.Flags == 0 && in.Attr.Mode&permission.SetIDBits == 0:
+	case in.Cap.Revoking() && in.Cap.Implemented().Has(caps.AuthShared) && in.Flags == 0 && in.Attr.Mode&permission.SetIDBits == 0:
 		return nil // the kernel has removed file capabilities itself
 	default:
 		return in.Asking(func() error { return f.Permit.Write(o, h, fl.Append, fl.Kill) })
@@ -119,28 +117,31 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		f.Data.Cancel(room)
 		return false, f.Data.AwaitProgress(o, in)
 	}
-	in.Use.LastWrite = f.Env.Now()
+	in.Use.NoteWrite(f.Env.Now())
 	if !appends && f.Data.Budget.Max > 0 && in.Use.Stride.Wrote(r, buffers) {
 		f.Caps.Update(in)
 	}
-	if f.noteFootprint(h, r); appends {
+	f.noteFootprint(h, r)
+	if appends {
 		o.Reach(mountstate.Uncertain)
 	}
 	if buffers {
-		if f.Data.Accept(in, data, r.Off, room); appends && in.Use.Turn.Appended(r) {
+		f.Data.Accept(in, data, r.Off, room)
+		if appends && in.Use.Turn.Appended(r) {
 			f.Data.Flush(in) // hosts take turns
 		}
 		o.Reach(mountstate.Written)
 		return true, nil
 	}
-	in.Use.Writes++ // Fw stays until what the write has changed can be flushed
-	life, losses := f.Sessions.Life, in.Errors.Seq
+	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed
+	life, losses := f.Sessions.Life, in.Errors.Seq()
 	if err = f.Data.WriteThrough(o, in, data, r.Off, room); err == nil {
 		in.Wrote(r)
 		o.Reach(mountstate.Written)
 	}
-	in.Use.LastWrite = f.Env.Now()
-	if in.EndWrite(); life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq == losses {
+	in.Use.NoteWrite(f.Env.Now())
+	in.EndWrite()
+	if life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq() == losses {
 		return false, nil // the file was reclaimed, and writing in place twice does no harm
 	}
 	return true, err
@@ -150,26 +151,23 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 // lazy handle first needs it.
 func (f *Files) mayBufferShared(h *inode.Handle) bool {
 	in := h.Inode
-	if in.Cap.Implemented.Has(caps.FileBuffer) {
+	if in.Cap.Implemented().Has(caps.FileBuffer) {
 		return false // a revoke of Fb waits until the buffer is empty
 	}
-	lazy := h.Lazy && in.Cap.Issued.Has(caps.FileLazy)
-	if h.Lazy && !lazy && !in.Cap.Reported.Has(caps.FileLazy) {
-		in.Use.LastWrite = f.Env.Now()
+	lazy := h.Lazy && in.Cap.Issued().Has(caps.FileLazy)
+	if h.Lazy && !lazy && !in.Cap.Reported().Has(caps.FileLazy) {
+		in.Use.NoteWrite(f.Env.Now())
 		f.Caps.Update(in)
 	}
-	return (lazy || in.Cap.Region != nil) && f.Data.Enabled()
+	return (lazy || in.Cap.Region() != nil) && f.Data.Enabled()
 }
 
 func (f *Files) noteFootprint(h *inode.Handle, r extent.Range) {
 	in := h.Inode
-	if h.Lazy || in.Cap.Issued.Has(caps.FileBuffer) || f.Data.Budget.Max <= 0 {
+	if h.Lazy || in.Cap.Issued().Has(caps.FileBuffer) || f.Data.Budget.Max <= 0 {
 		return
 	}
-	if in.Use.Footprint == nil {
-		in.Use.Footprint = &capstate.Footprint{}
-	}
-	if in.Use.Footprint.Wrote(r) {
+	if in.Use.WroteShared(r) {
 		f.Caps.Update(in)
 	}
 }
@@ -189,14 +187,14 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 		switch room, ok, admitErr := f.Data.Admit(o, in, r); {
 		case !ok:
 			err = admitErr
-		case room.Granted && f.Data.MayBuffer(in) && r.End <= in.Cap.MaxSize:
+		case room.Granted && f.Data.MayBuffer(in) && r.End <= in.Cap.MaxSize():
 			f.Data.Accept(in, data, off, room)
 			return nil
 		case writeback.MustPrecede(in, r):
 			f.Data.Cancel(room)
 			err = f.Data.AwaitProgress(o, in)
 		default:
-			in.Use.Writes++
+			in.Use.BeginWrite()
 			defer in.EndWrite()
 			if err = f.Data.WriteThrough(o, in, data, off, room); err == nil {
 				StoredPages(in, r)
@@ -209,9 +207,9 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 
 // StoredPages records the time of a write-back that has reached the OSDs.
 func StoredPages(in *inode.Inode, r extent.Range) {
-	if in.Cap.Implemented.Has(caps.FileWr) {
+	if in.Cap.Implemented().Has(caps.FileWr) {
 		in.Wrote(r)
-	} else if in.Cap.ID != 0 {
+	} else if in.Cap.ID() != 0 {
 		// The time can only be flushed under Fw. Asking for it also makes others drop their pages.
 		in.WroteLate(wire.TimeOf(time.Now()))
 		in.Activate()

@@ -33,9 +33,9 @@ func show(w *ct.World, ino wire.Ino, bits caps.Bits, data []byte) *inode.Inode {
 // The file has no object to write to or to read from.
 func TestCapsThatMustNotBeUsed(t *testing.T) {
 	run(t, func(w *ct.World, _ *inline.Cache) {
-		ct.Equal(w, "with the data", show(w, 7, ct.Sole, []byte("x")).Cap.Issued, ct.Reader)
-		ct.Equal(w, "without it", show(w, 8, ct.Reader, nil).Cap.Issued, ct.Shared)
-		ct.Equal(w, "without Fc", show(w, 9, ct.Shared|caps.FileRd, []byte("x")).Cap.Issued, ct.Shared)
+		ct.Equal(w, "with the data", show(w, 7, ct.Sole, []byte("x")).Cap.Issued(), ct.Reader)
+		ct.Equal(w, "without it", show(w, 8, ct.Reader, nil).Cap.Issued(), ct.Shared)
+		ct.Equal(w, "without Fc", show(w, 9, ct.Shared|caps.FileRd, []byte("x")).Cap.Issued(), ct.Shared)
 	})
 }
 
@@ -67,7 +67,7 @@ func TestFullCacheEvictsTheOldestUnusedFileWithItsCaps(t *testing.T) {
 		}
 		for ino, kept := range map[wire.Ino]bool{7: true, 8: false, 9: true, 10: true} {
 			in := w.Inodes.Get(ino)
-			ct.Equal(w, fmt.Sprint("data and Fr of ", ino), []bool{in.Inline.Data != nil, in.Holds(caps.FileRd)}, []bool{kept, kept})
+			ct.Equal(w, fmt.Sprint("data and Fr of ", ino), []bool{in.Inline.Data() != nil, in.Holds(caps.FileRd)}, []bool{kept, kept})
 		}
 	})
 }

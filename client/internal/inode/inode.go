@@ -1,6 +1,6 @@
 // Package inode is the client's cache of inodes: what is known of each, whether that may answer a
-// call (trust.go), and the table that finds them. An inode is made of parts, and the comment on each
-// names the component that changes it.
+// call (trust.go), and the table that finds them. An inode is made of parts. A part with a type of its
+// own changes only through its methods. The comment on any other names the one component that sets it.
 package inode
 
 import (
@@ -12,10 +12,16 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/blockmap"
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/changestate"
+	"github.com/capstan-fs/capstan/client/internal/delegationstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/dirtystate"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
+	"github.com/capstan-fs/capstan/client/internal/inlinestate"
+	"github.com/capstan-fs/capstan/client/internal/kernelstate"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/prefetchstate"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
@@ -33,7 +39,6 @@ type Inode struct {
 
 	// What the ranks have said, merged with the client's own changes.
 	Attr              wire.Attr
-	Fresh             wire.AttrMask // groups that are current while their cap is issued
 	Seen              wire.AttrMask // groups that were ever known
 	Target            string        // of a symlink
 	Layout            wire.Layout
@@ -45,34 +50,37 @@ type Inode struct {
 	Clone             bool
 	Keep              *wire.Keep
 	HeldElsewhere     bool   // it is deleted, but another host may still open it
-	Version           uint64 // of the content, by the last message about the cap; see ContentVersion
+	Version           uint64 // capability: of the content, by the last cap message; see ContentVersion
 	BufferedSize      uint64 // with another host's paused buffer; 0: there is none
 
-	At      *session.Session // capability: the rank that owns it, as far as is known
-	Cap     capstate.Cap     // capability
-	Dirty   Dirty            // capability
-	Use     capstate.Use     // fileio
-	Changes Changes          // request, delegation
-	Buffer  *buffer.Buffer   // writeback; nil: nothing is buffered
-	Ahead   *readahead.File  // fileio
-	Blocks  blockmap.Cache   // fileio
-	Guess   Guess            // prefetch
-	Hold    *Hold            // prefetch
-	Inline  Inline           // inline
-	Quota   Quota            // quota
-	Kernel  Kernel           // kernelcache
-	Mapping *Mapping         // kernelcache; set while the file is open for reading and writing
-	Locks   heldlocks.Set    // filelock
-	LockUID uint32           // filelock: who asked for one last, for `capstan top`
-	Errors  Errors           // loss
-	Dir     *Dir             // nil until something is known of its entries
+	Cap     capstate.Cap
+	Use     capstate.Use
+	Dirty   dirtystate.Attrs
+	Changes changestate.Requests
+	Inline  inlinestate.File
+	Kernel  kernelstate.State[Inode]
+	Blocks  blockmap.Cache
+	Guess   prefetchstate.Guess
+	Quota   Quota
+	Locks   heldlocks.Set
+	Errors  Errors
+	Dir     *Dir // nil until something is known of its entries
 
-	Stranded      bool // recovery: an eviction has taken its buffer, flushes or locks
-	MaybeUnlinked bool // trim: another host has changed its links while it was in use
-	Unwanted      bool // trim: its cap goes back as soon as the kernel forgets it
+	At        *session.Session         // capability: the rank that owns it, as far as is known
+	Buffer    *buffer.Buffer           // writeback; nil: nothing is buffered
+	Ahead     *readahead.File          // fileio
+	StatAhead *prefetchstate.StatAhead // prefetch
+	Mapping   *Mapping                 // kernelcache; set while the file is open for reading and writing
+	LockUID   uint32                   // filelock: who asked for a lock last, for `capstan top`
 
-	Saved    *mountstate.Inode
-	attrsSet bool // times or size were changed under Fx, which no size recovery would find
+	Stranded bool // recovery: an eviction has taken its buffer, flushes or locks
+	Unwanted bool // trim: its cap goes back as soon as the kernel forgets it
+
+	Saved *mountstate.Inode
+
+	fresh        wire.AttrMask // groups that are current while their cap is issued
+	attrsSet     bool          // times or size were changed under Fx, which no size recovery would find
+	linksInDoubt bool
 
 	table    *Table
 	lock     lock.Inode
@@ -87,105 +95,40 @@ type Inode struct {
 	chain.Links[Inode]
 }
 
-// Dirty is the size and times that the rank does not have durably.
-type Dirty struct {
-	Is       bool // some have not been sent
-	Set      wire.SetMask
-	Since    int64
-	Flushes  int       // sent and not durable
-	Resent   bool      // some of those went to a new holder of the rank
-	Unplaced bool      // which has not yet confirmed that it has the file
-	NoCap    bool      // a rank would refuse a flush
-	Beyond   bool      // the OSDs may have data beyond the size that was flushed
-	Late     wire.Time // pages were written back then without Fw, and mtime has yet to show it
-	LateSeq  uint32    // TimeSeq then
-}
-
-// Changes are the client's requests that change the inode and have not ended.
-type Changes struct {
-	Async         int           // asynchronous ones that the rank has yet to run
-	Attrs         int           // setattr and xattr requests
-	Truncations   int           // in progress
-	EarlyTruncate bool          // one was answered to the kernel before the rank's reply
-	AsyncTruncate bool          // one is asynchronous, and the rank has yet to run it
-	Replays       int           // that the rank's next holder has yet to run again
-	Creation      *session.Call // until it is durable
-}
-
-// Inline is the state of a file whose data is, or may come to be, in its inode.
-type Inline struct {
-	Max     uint32 // it may become inline up to this size: this client made it, and has stored nothing
-	Is      bool
-	Sending bool   // a flush carries the data, and the rank's messages may not reflect that yet
-	Data    []byte // nil: not cached
-}
-
-// Quota places an inode in a realm.
-type Quota struct {
-	Realm         wire.Ino
-	Gen           uint32
-	Unlinked      bool // it stays in the realm of its last name
-	InUse, Asking bool // the kernel's last answer to whether it uses the inode; the next is awaited
-}
-
-// Errors records losses, as Linux's errseq does.
-type Errors struct {
-	Seq       uint64 // each open file reports a rise once
-	Last      error
-	Reported  bool
-	LocksLost uint64 // the life of the client that lost locks: files opened before it fail
-}
-
 // Dir is the part of a directory.
 type Dir struct {
-	Names      dentry.Dir
-	Parts      dentry.Parts   // request
-	Timeouts   timeouts.Names // kernelcache
-	Keep       []string       // kernelcache: names that become leases when Fs is given up
-	Shared     bool           // other clients have names of it, so the rank would grant no such lease
-	Moved      uint64         // replies to requests from before this change of ours are outdated
+	Names    dentry.Dir
+	Parts    dentry.Parts // request
+	Timeouts timeouts.Names
+
+	Shared     bool   // capability: other clients have names of it, so the rank would grant no lease
+	Moved      uint64 // request: replies to requests from before this change of ours are outdated
 	Regain     capstate.Regain
-	Delegation Delegation
-	UsedAt     int64 // when a program last looked a name up, listed or changed it
-	Walk       Walk
+	Delegation delegationstate.Dir
+	UsedAt     int64 // namespace: when a program last looked a name up, listed or changed it
+	Walk       prefetchstate.Walk
 	AskReadAt  int64 // dormant: the read delegation is not asked for before then
+
+	leaseRequests []string
 }
 
-// Walk is how far package prefetch has come in a directory.
-type Walk struct {
-	Age               dentry.Age // of the listing that the indexes refer to
-	NextFile, NextDir int
-	Misses            int    // lookups that had to ask since the last listing
-	MissGen           uint64 // the generation of Names in which they were
-	Relisted          uint64 // the generation of Names in which it was listed for the caps of its files
-	Listing, Running  bool   // a prefetch of the directory itself, or of its entries, is under way
-
-	Lister   uint32 // the thread that began the last listing
-	NextStat int    // the row after its last stat that had to ask
-	StatAt   int64
-
-	LastName, NextName string // that was created last, and that would continue the series
+// RequestLease makes a name that Fs covers stay under a lease, which the update that gives up Fs asks
+// for. It reports false if that update has no room for more names.
+func (d *Dir) RequestLease(name string, until int64) bool {
+	if len(d.leaseRequests) == wire.MaxKept {
+		return false
+	}
+	if d.Names.LeaseFromFs(name, until) {
+		d.leaseRequests = append(d.leaseRequests, name)
+	}
+	return true
 }
 
-// Hold is a getattr after which the rank keeps the attributes still for a moment.
-type Hold struct {
-	Call  *session.Call
-	At    *session.Session
-	Link  uint64
-	Until int64 // counted from before the request, so it ends before the rank's
-}
-
-// Guess is what was prefetched of an inode and is still unused: rows of a directory, or bytes of a file.
-type Guess struct{ Amount, At int64 }
-
-// Delegation is Fx on a directory.
-type Delegation struct {
-	Link      uint64 // the session's LinkGen under which it was granted; 0: it is not held
-	Layout    wire.Layout
-	InlineMax uint32
-	UsedAt    int64
-	Ops       int // under the delegation, or else synchronous ones in a row
-	Backoff   int
+// TakeLeaseRequests returns the names for that update.
+func (d *Dir) TakeLeaseRequests() []string {
+	names := d.leaseRequests
+	d.leaseRequests = nil
+	return names
 }
 
 // Location is the name by which an inode was last reached. It is a hint and needs no lock.
@@ -193,48 +136,6 @@ type Location struct {
 	Parent wire.Ino
 	Name   string
 	Age    dentry.Age // of the parent, while which the name surely leads to the inode
-}
-
-// Handle is an open file or directory, guarded by the inode's lock.
-type Handle struct {
-	Inode               *Inode
-	Life                uint64 // of the client when it was opened
-	Read, Write, Append bool
-	Lazy                bool
-	Direct, Keep        bool // as chosen at the open: it bypasses the kernel's pages; those may stay
-	Listed              bool // the directory's last rows were returned
-	CheckedCaps         bool // security.capability was asked for
-	ErrorsSeen          uint64
-	Cursor              dentry.Cursor
-	Stream              readahead.Stream
-	Saved               *mountstate.File
-}
-
-// Lost returns ErrLost if the file's locks were lost since it was opened.
-func (h *Handle) Lost() error {
-	if h.Life < h.Inode.Errors.LocksLost {
-		return op.ErrLost
-	}
-	return nil
-}
-
-// TakeError returns the loss that h has not reported yet.
-func (h *Handle) TakeError() error {
-	e := &h.Inode.Errors
-	if h.ErrorsSeen >= e.Seq {
-		return h.Lost()
-	}
-	if h.ErrorsSeen, e.Reported = e.Seq, true; h.Saved != nil {
-		h.Saved.ErrorsSeen = e.Seq
-		h.Inode.Save()
-	}
-	return e.Last
-}
-
-// Fail notes that something written is gone for good.
-func (in *Inode) Fail(why error) {
-	in.Errors.Seq, in.Errors.Last, in.Errors.Reported = in.Errors.Seq+1, why, false
-	in.Save()
 }
 
 // Lock adds in to the locks of an operation, and returns the mark for its Unlock.
@@ -318,36 +219,53 @@ func (in *Inode) LeasesFrom(s *session.Session) bool {
 
 // Delegated reports whether in is a directory whose delegation is held. That ends with its link.
 func (in *Inode) Delegated() bool {
-	return in.Dir != nil && in.Dir.Delegation.Link != 0 && in.Dir.Delegation.Link == in.At.LinkGen
+	return in.Dir != nil && in.Dir.Delegation.Held(in.At.LinkGen)
+}
+
+// DoubtLinks records that another host has changed the inode's links while it was in use.
+func (in *Inode) DoubtLinks() { in.linksInDoubt = true }
+
+// TakeLinkDoubt reports that once, when the use has ended.
+func (in *Inode) TakeLinkDoubt() bool {
+	doubt := in.linksInDoubt
+	in.linksInDoubt = false
+	return doubt
 }
 
 // HasLateTime reports whether the time of a write-back waits for Fw.
-func (in *Inode) HasLateTime() bool { return in.Dirty.Late != wire.Time{} }
+func (in *Inode) HasLateTime() bool { return in.Dirty.HasLate() }
 
 // Used reports whether the file is open, or the write-back of its pages is still to be reported.
-func (in *Inode) Used() bool { return in.Use.Opens.Any() || in.HasLateTime() }
+func (in *Inode) Used() bool { return in.Use.Opens().Any() || in.HasLateTime() }
 
 // NeverOpened reports whether the file has not been open since it came into the cache.
 func (in *Inode) NeverOpened() bool {
-	return in.Use.LastRead == 0 && in.Use.LastWrite == 0 && !in.Use.Opens.Any()
+	return in.Use.LastRead() == 0 && in.Use.LastWrite() == 0 && !in.Use.Opens().Any()
 }
 
 // Prefetched reports whether the caps of an open have come ahead of it.
 func (in *Inode) Prefetched() bool {
-	return in.NeverOpened() && in.Cap.Issued.Has(caps.FileRd|caps.FileCache)
+	return in.NeverOpened() && in.Cap.Issued().Has(caps.FileRd|caps.FileCache)
 }
 
 // OnlyBuffered reports whether all data of a new file is in its buffer. No flush of it has begun, and
 // the rank knows of no size but 0.
 func (in *Inode) OnlyBuffered() bool {
-	return in.Buffer != nil && in.Buffer.Goal == 0 && in.Inline.Max > 0 && !in.Attr.Sparse
+	return in.Buffer != nil && in.Buffer.Goal() == 0 && in.Inline.Limit() > 0 && !in.Attr.Sparse
+}
+
+// ChangingData reports whether a write or a truncation is in progress, or waits for caps.
+func (in *Inode) ChangingData() bool {
+	return in.Use.Writes()+in.Use.ParkedWrites()+in.Changes.Truncations() > 0
 }
 
 // Unflushed reports whether the OSDs or the rank have yet to be sent something.
-func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Is || in.HasLateTime() }
+func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Unsent() || in.HasLateTime() }
 
 // Unsettled reports whether anything is not durable, or a revoke is in progress.
-func (in *Inode) Unsettled() bool { return in.Unflushed() || in.Dirty.Flushes > 0 || in.Cap.Revoking }
+func (in *Inode) Unsettled() bool {
+	return in.Unflushed() || in.Dirty.Flushes() > 0 || in.Cap.Revoking()
+}
 
 // Object names one of the file's objects.
 func (in *Inode) Object(index uint64) wire.ObjectID {
@@ -359,16 +277,16 @@ func (in *Inode) Owner() perm.File {
 	return perm.File{Mode: in.Attr.Mode, UID: in.Attr.UID, GID: in.Attr.GID}
 }
 
-// EndWrite ends one that was counted in Use.Writes.
+// EndWrite ends one that Use.BeginWrite has counted.
 func (in *Inode) EndWrite() {
-	if in.Use.Writes--; in.Use.Writes == 0 {
+	if in.Use.EndWrite() {
 		in.Changed.Wake()
 	}
 }
 
 // AwaitTruncate waits for the result of a truncation that was answered early.
 func (in *Inode) AwaitTruncate(o *op.Op) (err error) {
-	for in.Changes.EarlyTruncate && err == nil {
+	for in.Changes.EarlyTruncate() && err == nil {
 		err = in.Wait(o, op.ForTurn)
 	}
 	return err

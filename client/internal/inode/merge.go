@@ -21,10 +21,8 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 	in.table.Tickets.Put(st.Ino, st.Ticket)
 	in.mergeBufferedSize(st)
 	if typ := m.Mode & syscall.S_IFMT; typ != 0 {
-		a.Mode, in.Embedded, in.Quota.Gen = a.Mode&0o7777|typ, st.Embedded, in.table.QuotaGen.Load()
-		if in.Quota.Unlinked = st.Realm == wire.RealmUnlinked; !in.Quota.Unlinked {
-			in.Quota.Realm = st.Realm
-		}
+		a.Mode, in.Embedded = a.Mode&0o7777|typ, st.Embedded
+		in.Quota.merge(st.Realm, in.table.QuotaGen.Load())
 	}
 	if in.Seen == 0 {
 		a.Rdev, a.Btime, in.Target = m.Rdev, m.Btime, st.Target
@@ -38,8 +36,8 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 		in.table.Snapshots.SetOrigins(in.Ino, in.Layout, st.Origins)
 	}
 	if st.Valid&wire.MaskAuth != 0 {
-		if owner := a.UID != m.UID || a.GID != m.GID; in.Kernel.Lookups > 0 && (owner || a.Mode != m.Mode) {
-			in.Kernel.Auth.Change(owner)
+		if owner := a.UID != m.UID || a.GID != m.GID; owner || a.Mode != m.Mode {
+			in.Kernel.AuthChanged(owner)
 		}
 		a.Mode, a.UID, a.GID, a.Btime, a.Rdev = m.Mode, m.UID, m.GID, m.Btime, m.Rdev
 		in.HasACL, in.Flags = st.HasACL, st.Flags
@@ -62,26 +60,30 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 	}
 	a.Ctime, a.Change, in.Seen = wire.MaxTime(a.Ctime, m.Ctime), max(a.Change, m.Change), in.Seen|st.Valid
 	in.KeepAtime(before.Atime, timeSeq)
-	k := &in.Kernel
 	if before.Size != a.Size || before.Mtime != a.Mtime {
-		k.Behind, k.MaxSize = true, max(k.MaxSize, before.Size)
+		in.Kernel.FallBehind()
+		in.Kernel.MayHaveSize(before.Size)
 	}
-	k.Size.Short = k.Size.Short || in.StatSize() > size
+	if in.StatSize() > size {
+		in.Kernel.Grew()
+	}
 	in.Save()
 }
 
 // hideOutdated removes from a message what asynchronous requests have changed since.
 func (in *Inode) hideOutdated(st *wire.InodeStat) {
-	if in.Changes.Async == 0 {
+	if in.Changes.Async() == 0 {
 		return
 	}
-	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() || in.Changes.AsyncTruncate {
+	st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false
+	if in.IsDir() || in.Changes.AsyncTruncate() {
 		st.Valid = 0
 	}
-	if st.Embedded = st.Embedded && in.Embedded; st.TimeSeq < in.TimeSeq {
+	st.Embedded = st.Embedded && in.Embedded
+	if st.TimeSeq < in.TimeSeq {
 		st.Attr.Atime, st.Attr.Mtime, st.TimeSeq = in.Attr.Atime, in.Attr.Mtime, in.TimeSeq
 	}
-	if in.Quota.Unlinked {
+	if in.Quota.Unlinked() {
 		st.Realm = wire.RealmUnlinked
 	}
 }
@@ -89,7 +91,7 @@ func (in *Inode) hideOutdated(st *wire.InodeStat) {
 // HideReplayed removes the attributes from a message while the rank has yet to run replayed requests.
 // A chmod would seem undone until then. The cached values stay true, under caps that were never lost.
 func (in *Inode) HideReplayed(st *wire.InodeStat) {
-	if in.Changes.Replays > 0 {
+	if in.Changes.Replays() > 0 {
 		st.Valid, st.HasXattrs = 0, false
 	}
 }
@@ -112,8 +114,8 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 	a, m, d := &in.Attr, &st.Attr, &in.Dirty
 	// A flush in flight is newer than the message only if Fw was held all along: a rank that has
 	// revoked Fw has had the flush. A new holder of the rank, though, speaks before it has replayed it.
-	ours := d.Is || in.Use.Writes > 0 ||
-		d.Flushes > 0 && (d.Resent || st.Cap != nil && in.Cap.Granted&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
+	ours := d.Unsent() || in.Use.Writes() > 0 ||
+		d.Flushes() > 0 && (d.Resent() || st.Cap != nil && in.Cap.Granted()&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
 	switch {
 	case st.TruncSeq > in.TruncSeq:
 		in.truncated(st)
@@ -125,7 +127,8 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 		a.Size = m.Size
 		in.Blocks.Forget()
 	}
-	switch a.Sparse = a.Sparse && ours || m.Sparse; {
+	a.Sparse = a.Sparse && ours || m.Sparse
+	switch {
 	case !ours:
 		a.Atime, a.Mtime, in.TimeSeq = m.Atime, m.Mtime, st.TimeSeq
 	case st.TimeSeq == in.TimeSeq: // otherwise the client has set them since
@@ -134,22 +137,33 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 }
 
 func (in *Inode) truncated(st *wire.InodeStat) {
-	in.TruncSeq, in.Attr.Size, in.Inline.Max = st.TruncSeq, st.Attr.Size, 0
+	in.TruncSeq, in.Attr.Size = st.TruncSeq, st.Attr.Size
+	in.Inline.Forbid()
 	in.Blocks.Forget()
 }
 
 // Refreshed follows Merge and the message's cap. A group is fresh if its value came with the message,
 // or if it was fresh under one of the bits that the client had before.
 func (in *Inode) Refreshed(had caps.Bits, st *wire.InodeStat) {
-	if in.Fresh &= capstate.Guarded(had); in.Fresh&wire.MaskFile == 0 {
+	if in.fresh &= capstate.Guarded(had); in.fresh&wire.MaskFile == 0 {
 		in.Blocks.Forget() // others may have written
 	}
 	valid := st.Valid & wire.MaskAll
 	if !st.HasXattrs {
 		valid &^= wire.MaskXattr // they are current, but not in the message
 	}
-	in.Fresh |= valid
+	in.fresh |= valid
 }
+
+// LearnType takes the file type from a reply that has no attributes, unless some are known.
+func (in *Inode) LearnType(typ uint32) {
+	if in.Seen == 0 {
+		in.Attr.Mode |= typ
+	}
+}
+
+// DirRemoved follows the reply to an rmdir, after which the directory has no links.
+func (in *Inode) DirRemoved() { in.Attr.Nlink = 0 }
 
 // KeepAtime keeps the time of a read, unless the times were set since.
 func (in *Inode) KeepAtime(atime wire.Time, timeSeq uint32) {
@@ -164,14 +178,15 @@ func (in *Inode) Wrote(r extent.Range) {
 		in.MarkSparse()
 	}
 	if r.End > in.Attr.Size {
-		in.Attr.Size, in.Dirty.Set = r.End, in.Dirty.Set|wire.SetSize
+		in.Attr.Size = r.End
+		in.Dirty.Include(wire.SetSize)
 	}
 	in.touch(wire.TimeOf(time.Now()))
 	in.MarkDirty()
 }
 
-// SetTimes applies those of a setattr, and reports which it has set.
-func (in *Inode) SetTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (atime, mtime bool) {
+// setTimes applies those of a setattr, and reports which it has set.
+func (in *Inode) setTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (atime, mtime bool) {
 	apply := func(t *wire.Time, given, current wire.SetMask, value wire.Time) bool {
 		if set&current != 0 {
 			*t = now
@@ -186,7 +201,8 @@ func (in *Inode) SetTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (ati
 // MarkSparse notes that the file may have holes.
 func (in *Inode) MarkSparse() {
 	if !in.Attr.Sparse {
-		in.Attr.Sparse, in.Dirty.Set = true, in.Dirty.Set|wire.SetSparse
+		in.Attr.Sparse = true
+		in.Dirty.Include(wire.SetSparse)
 	}
 }
 
@@ -194,7 +210,7 @@ func (in *Inode) MarkSparse() {
 // that holds only for one that was set, since theirs may come from a clock that is ahead.
 func (in *Inode) touch(now wire.Time) {
 	a := &in.Attr
-	if a.Ctime.Before(a.Mtime) || now.Before(a.Mtime) && in.Cap.Implemented.Has(caps.FileExcl) {
+	if a.Ctime.Before(a.Mtime) || now.Before(a.Mtime) && in.Cap.Implemented().Has(caps.FileExcl) {
 		a.Mtime, in.TimeSeq = now, in.TimeSeq+1
 	}
 	a.Mtime, a.Ctime = wire.MaxTime(a.Mtime, now), wire.MaxTime(a.Ctime, now)
@@ -202,43 +218,40 @@ func (in *Inode) touch(now wire.Time) {
 
 // MarkDirty follows a local change of size or times.
 func (in *Inode) MarkDirty() {
-	if in.Dirty.Set |= wire.SetMtime | wire.SetCtime; !in.Dirty.Is {
-		in.Dirty.Is, in.Dirty.Since = true, in.table.Env.Now()
+	if in.Dirty.Mark(in.table.Env.Now) {
 		in.Activate()
 	}
 	in.Save()
 }
 
-// MarkClean forgets the changes that were not flushed.
-func (in *Inode) MarkClean() { in.Dirty.Is, in.Dirty.Set, in.Dirty.Late = false, 0, wire.Time{} }
-
 // WroteLate records the time of pages that were written back without Fw.
-func (in *Inode) WroteLate(now wire.Time) { in.Dirty.Late, in.Dirty.LateSeq = now, in.TimeSeq }
+func (in *Inode) WroteLate(now wire.Time) { in.Dirty.WroteLate(now, in.TimeSeq) }
 
 // ApplyLateTime puts that time into the attributes, once Fw is held. If another host has set the times
 // meanwhile, that was before the write-back only if ctime is older.
 func (in *Inode) ApplyLateTime() {
-	a, late := &in.Attr, in.Dirty.Late
-	if in.TimeSeq == in.Dirty.LateSeq || a.Ctime.Before(late) {
+	a := &in.Attr
+	late, timeSeq := in.Dirty.TakeLate()
+	if in.TimeSeq == timeSeq || a.Ctime.Before(late) {
 		if a.Ctime.Before(a.Mtime) {
 			in.touch(late)
 		}
 		a.Mtime = wire.MaxTime(a.Mtime, late)
 	}
-	a.Ctime, in.Dirty.Late = wire.MaxTime(a.Ctime, late), wire.Time{}
+	a.Ctime = wire.MaxTime(a.Ctime, late)
 	in.MarkDirty()
 }
 
 // Wanted returns the caps that the open files need.
 func (in *Inode) Wanted() caps.Bits {
 	return in.Use.Wanted(&in.Cap, capstate.Situation{Now: in.table.Env.Now(), Delay: in.table.WantedDelay,
-		Unflushed: in.Buffer != nil || in.HasLateTime(), Mapped: in.Mapping.MayBeDirty(), Inline: in.Inline.Is})
+		Unflushed: in.Buffer != nil || in.HasLateTime(), Mapped: in.Mapping.MayBeDirty(), Inline: in.Inline.Active()})
 }
 
 // Save mirrors what a successor process needs. It precedes the reply to the kernel that depends on it.
 func (in *Inode) Save() {
 	state, r, a, k := in.table.Env.State, in.Saved, &in.Attr, &in.Kernel
-	if state == nil || r == nil && k.Lookups == 0 && !in.IsRoot() {
+	if state == nil || r == nil && k.Lookups() == 0 && !in.IsRoot() {
 		return
 	}
 	if r == nil {
@@ -246,16 +259,29 @@ func (in *Inode) Save() {
 		in.Saved = r
 	}
 	r.Parent, r.Size, r.Mode, r.UID, r.GID, r.Nlink = in.Location().Parent, a.Size, a.Mode, a.UID, a.GID, a.Nlink
-	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm
-	errno, _ := in.Errors.Last.(syscall.Errno)
-	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.Errors.Reported, in.Errors.Seq, in.Errors.LocksLost
-	r.Dirty = in.Dirty.Is || in.Dirty.Flushes > 0
+	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm()
+	in.Errors.save(r)
+	r.Dirty = in.Dirty.Unsent() || in.Dirty.Flushes() > 0
 	in.attrsSet = in.attrsSet && r.Dirty
-	r.Unsynced = in.Buffer != nil || in.Inline.Sending || in.attrsSet || in.Changes.EarlyTruncate || in.Stranded
-	stale := k.OldPages || in.HasStalePages()
-	r.Cached, r.Mapped = k.Pages || stale, in.Mapping.MayBeDirty()
+	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate() || in.Stranded
+	stale := k.OldPages() || in.HasStalePages()
+	r.Cached, r.Mapped = k.Pages() || stale, in.Mapping.MayBeDirty()
 	r.Current = r.Mapped && !stale && !in.Mapping.Lost()
-	r.Lookups = k.Lookups
+	r.Lookups = k.Lookups()
+}
+
+// Restore takes what the mount's previous process has saved. It leaves the inode as an eviction would:
+// without caps, and with the last known attributes.
+func (in *Inode) Restore(r *mountstate.Inode) {
+	in.Locate(r.Parent, "")
+	in.Saved = r
+	in.Attr = wire.Attr{Size: r.Size, Mode: r.Mode, UID: r.UID, GID: r.GID, Nlink: r.Nlink}
+	// Striping comes with the caps, without which no object is addressed.
+	in.Layout, in.TruncSeq = wire.PlainLayout(r.Pool, r.ObjectSize), r.TruncSeq
+	in.Quota.Assume(r.Realm)
+	in.Cap.Inherit(false)
+	in.Errors.restore(r)
+	in.Kernel.Restore(r)
 }
 
 // SaveSetAttrs follows a local change of times or size that comes without data.

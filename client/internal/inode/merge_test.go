@@ -29,7 +29,8 @@ func TestATruncationIsHeardOfWithW(t *testing.T) {
 	if in.TruncSeq != 2 || in.Attr.Size != 5 {
 		t.Errorf("with w: truncation %d, size %d", in.TruncSeq, in.Attr.Size)
 	}
-	in.Attr.Size, in.Dirty.Is = 11, true
+	in.Attr.Size = 11
+	in.MarkDirty()
 	stat(2, 5, 0, caps.FileWr)
 	if in.Attr.Size != 11 {
 		t.Errorf("the same truncation again: size %d", in.Attr.Size)
@@ -54,7 +55,9 @@ func TestWhichTimesAreBelieved(t *testing.T) {
 		{"somebody has set them since", wire.MaskFile, 3, 3, 4, 3, 4},
 		{"… and others go on writing", 0, 3, 3, 4, 3, 4},
 	} {
-		in := &Inode{table: newTable(), Seen: wire.MaskAll, TimeSeq: 2, Dirty: Dirty{Flushes: 1, Resent: true}}
+		in := &Inode{table: newTable(), Seen: wire.MaskAll, TimeSeq: 2}
+		in.Dirty.FlushAll()
+		in.Dirty.FlushReplayed()
 		in.Attr.Mode, in.Attr.Mtime, in.Attr.Atime = 0o100644, at(mtime), at(atime)
 		in.Merge(&wire.InodeStat{Valid: x.valid, TimeSeq: x.seq, Attr: wire.Attr{Mtime: at(x.mtime), Atime: at(x.atime)}, Cap: &wire.Cap{Pending: caps.FileWr}})
 		if in.Attr.Mtime.Sec != x.want || in.Attr.Atime.Sec != x.access || in.TimeSeq != max(2, x.seq) {
@@ -76,8 +79,10 @@ func TestAWriteEndsAFuture(t *testing.T) {
 		{caps.FileWr | caps.FileExcl, future, now, 3},
 	} {
 		in := &Inode{table: newTable(), TimeSeq: 2}
-		in.Cap.Implemented, in.Attr.Mtime, in.Attr.Ctime = x.bits, future, x.ctime
-		if in.touch(now); in.Attr.Mtime != x.want || in.TimeSeq != x.seq || in.Attr.Ctime != wire.MaxTime(now, x.ctime) {
+		in.Cap.Apply(&wire.Cap{ID: 1, Pending: x.bits}, false)
+		in.Attr.Mtime, in.Attr.Ctime = future, x.ctime
+		in.touch(now)
+		if in.Attr.Mtime != x.want || in.TimeSeq != x.seq || in.Attr.Ctime != wire.MaxTime(now, x.ctime) {
 			t.Errorf("%+v: mtime %v, ctime %v, seq %d", x, in.Attr.Mtime, in.Attr.Ctime, in.TimeSeq)
 		}
 	}
@@ -103,7 +108,8 @@ func TestALateMtimeUndoesNoSetTimes(t *testing.T) {
 		in.Attr.Mode, in.Attr.Mtime, in.Attr.Ctime = 0o100644, at(7), at(50)
 		in.WroteLate(at(100))
 		in.Merge(&wire.InodeStat{Valid: wire.MaskFile, TimeSeq: x.seq, Attr: wire.Attr{Mtime: at(x.mtime), Ctime: at(x.ctime)}})
-		if in.ApplyLateTime(); in.Attr.Mtime != at(x.want) || in.Attr.Ctime != at(max(100, x.ctime)) {
+		in.ApplyLateTime()
+		if in.Attr.Mtime != at(x.want) || in.Attr.Ctime != at(max(100, x.ctime)) {
 			t.Errorf("%s: mtime %d, ctime %d, want %d", x.name, in.Attr.Mtime.Sec, in.Attr.Ctime.Sec, x.want)
 		}
 	}

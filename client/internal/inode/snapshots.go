@@ -1,7 +1,8 @@
 package inode
 
 import (
-	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,8 +21,17 @@ func (in *Inode) InSnapshot() bool { return snapio.InSnapshot(in.Ino) }
 // Immutable returns an inode of a snapshot, for one open file. It is not in the table, and no rank knows it.
 func (t *Table) Immutable(ino wire.Ino) *Inode {
 	in := t.newInode(ino)
-	in.Cap.Issued, in.Use.Opens.Read = caps.FileRd|caps.FileCache, 1
+	in.Cap = capstate.ForSnapshot()
+	in.Use.Open(capstate.Opens{Read: 1})
 	return in
+}
+
+// Describe gives such an inode the attributes, layout and inline data that it has in its snapshot.
+// version identifies its content for the disk cache, or is 0.
+func (in *Inode) Describe(st *wire.InodeStat, version uint64) {
+	in.Version = version
+	in.Attr, in.Layout = st.Attr, st.FileLayout()
+	in.Inline = inlinestate.ForSnapshot(st.InlineData)
 }
 
 // TimedEntry is an entry whose name may be trusted for as long as its attributes.

@@ -6,7 +6,6 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
-	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
 	"github.com/capstan-fs/capstan/wire"
@@ -21,7 +20,7 @@ const StatMask = wire.MaskAuth | wire.MaskLink | wire.MaskFile
 func (in *Inode) Usable() bool { return in.At.Usable() }
 
 // Holds reports whether all of these bits are issued and usable.
-func (in *Inode) Holds(bits caps.Bits) bool { return in.Cap.Issued.Has(bits) && in.Usable() }
+func (in *Inode) Holds(bits caps.Bits) bool { return in.Cap.Issued().Has(bits) && in.Usable() }
 
 // Knows reports whether groups of attributes are current: each has its cap issued, and its value
 // came with that cap or later.
@@ -29,15 +28,24 @@ func (in *Inode) Knows(mask wire.AttrMask) bool {
 	if mask&wire.MaskLink != 0 && in.IsDir() {
 		mask |= wire.MaskFile // a directory's link count depends on its entries
 	}
-	return mask&wire.MaskAll&^(in.Fresh&capstate.Guarded(in.Cap.Issued)) == 0 && in.Usable()
+	return mask&wire.MaskAll&^(in.fresh&capstate.Guarded(in.Cap.Issued())) == 0 && in.Usable()
 }
+
+// IsFresh reports whether the values of groups came with their present caps or later.
+func (in *Inode) IsFresh(groups wire.AttrMask) bool { return in.fresh&groups == groups }
+
+// MarkFresh records that the cached values of groups are true, and stay so while their caps are issued.
+func (in *Inode) MarkFresh(groups wire.AttrMask) { in.fresh |= groups }
+
+// MarkStale makes groups unknown until a message brings them again, whatever caps are issued.
+func (in *Inode) MarkStale(groups wire.AttrMask) { in.fresh &^= groups }
 
 // ContentVersion identifies the data of a file while nobody can change it, and is 0 otherwise.
 func (in *Inode) ContentVersion() uint64 {
 	if in.InSnapshot() {
 		return in.Version
 	}
-	if !in.Holds(caps.FileShared|caps.FileCache|caps.FileRd) || !in.Knows(wire.MaskFile) || in.Use.Opens.Write > 0 || in.Unflushed() {
+	if !in.Holds(caps.FileShared|caps.FileCache|caps.FileRd) || !in.Knows(wire.MaskFile) || in.Use.Opens().Write > 0 || in.Unflushed() {
 		return 0
 	}
 	return in.Version
@@ -45,13 +53,11 @@ func (in *Inode) ContentVersion() uint64 {
 
 // HeldStill reports whether a stat may show the cached attributes, although no cap covers them.
 func (in *Inode) HeldStill() bool {
-	h := in.Hold
-	return h != nil && op.Fired(h.Call.Done) && h.Call.Reply != nil && h.Call.Reply.Held && in.table.Env.Now() < h.Until &&
-		in.At == h.At && in.At.LinkGen == h.Link && in.Usable() && !in.Used()
+	return in.StatAhead.Holds(in.At, in.table.Env.Now) && in.Usable() && !in.Used()
 }
 
 // HasFs reports whether Fs is issued.
-func (in *Inode) HasFs() bool { return in.Cap.Issued.Has(caps.FileShared) }
+func (in *Inode) HasFs() bool { return in.Cap.Issued().Has(caps.FileShared) }
 
 // Believes returns what a name leads to if Fs or a lease covers it, even if the session has lapsed.
 // Inode 0 is a known absence.
@@ -92,7 +98,7 @@ func (in *Inode) BlockCount() (blocks uint64, exact bool) {
 // of it from a reply that the invalidation will wait for.
 func (in *Inode) attrTimeout() time.Duration {
 	k := &in.Kernel
-	if !k.Known && k.ShownBy == nil || k.OldPages || !in.Knows(wire.MaskAll) || in.Cap.Revoking {
+	if !k.Findable() || k.OldPages() || !in.Knows(wire.MaskAll) || in.Cap.Revoking() {
 		return 0
 	}
 	if in.Dir != nil && in.Dir.Timeouts.Leaving(timeouts.Any) {
@@ -101,14 +107,14 @@ func (in *Inode) attrTimeout() time.Duration {
 	now := in.table.Env.Now()
 	t := max(in.At.KernelTimeout(now), 0)
 	if t > 0 {
-		k.AttrsUntil = now + t
+		k.TrustAttrs(now + t)
 	}
 	return time.Duration(t)
 }
 
 // PublishFs follows a change of the caps, for Alone and OwnerHint.
 func (in *Inode) PublishFs() {
-	in.holdsFs.Store((in.Cap.Issued & in.Cap.Pending).Has(caps.FileShared))
+	in.holdsFs.Store((in.Cap.Issued() & in.Cap.Pending()).Has(caps.FileShared))
 	in.owner.Store(in.At)
 }
 

@@ -35,7 +35,8 @@ func (k *kernel) TookIn([]uint32, time.Duration) []uint32 { return nil }
 func (k *kernel) Policy() kernelcache.Policy              { return k.policy }
 
 func (k *kernel) DropPages(ino wire.Ino, _, _ uint64) {
-	if k.Pages(ino); k.dropped != nil {
+	k.Pages(ino)
+	if k.dropped != nil {
 		k.dropped()
 	}
 }
@@ -90,7 +91,7 @@ func TestAMappingWithoutFwIsReportedToTheRank(t *testing.T) {
 
 // trust gives the name "a" of the root a timeout.
 func trust(w *ct.World, c *kernelcache.Cache) (e inode.Entry) {
-	w.Root.Kernel.Known = true
+	w.Root.Kernel.Named()
 	w.Root.AsDir().Names.LearnAll(nil)
 	w.With(w.Root, func(o *op.Op) { c.Trust(o, w.Root, "a", nil, &e) })
 	return e

@@ -22,7 +22,7 @@ const lockPatience = 50 * time.Millisecond
 
 // NoteShared is called when an open file may have come to need that.
 func (c *Cache) NoteShared(in *inode.Inode) {
-	if opens := in.Use.Opens; c.pager != nil && (opens.Append > 0 || opens.Read > 0 && (in.Kernel.Pages || in.Mapping.MayBeDirty())) {
+	if opens := in.Use.Opens(); c.pager != nil && (opens.Append > 0 || opens.Read > 0 && (in.Kernel.Pages() || in.Mapping.MayBeDirty())) {
 		c.shared.Add(in)
 	}
 }
@@ -30,18 +30,18 @@ func (c *Cache) NoteShared(in *inode.Inode) {
 // HidesStores reports whether other hosts cannot see stores to a mapping. Under Fb a revoke writes the
 // pages back before another host looks.
 func HidesStores(in *inode.Inode) bool {
-	return in.Mapping.MayBeDirty() && !in.Cap.Pending.Has(caps.FileBuffer) || in.HasLateTime()
+	return in.Mapping.MayBeDirty() && !in.Cap.Pending().Has(caps.FileBuffer) || in.HasLateTime()
 }
 
 func hasStaleSize(in *inode.Inode) bool {
-	return in.Kernel.Behind || sizeTooLarge(in) || !in.Knows(wire.MaskFile)
+	return in.Kernel.Behind() || sizeTooLarge(in) || !in.Knows(wire.MaskFile)
 }
 
 // sharedFiles returns the files that a lock or an unlock may have to act on. If there are any, o is
 // exclusive from then on.
 func (c *Cache) sharedFiles(o *op.Op) (files []*inode.Inode) {
 	for in := range c.shared.Each(o) {
-		if in.HasStalePages() || HidesStores(in) || in.Use.Opens.Append > 0 && hasStaleSize(in) {
+		if in.HasStalePages() || HidesStores(in) || in.Use.Opens().Append > 0 && hasStaleSize(in) {
 			files = append(files, in)
 		} else {
 			c.shared.Remove(in)
@@ -59,12 +59,12 @@ func (c *Cache) AfterLock(o *op.Op, locked *inode.Inode) (err error) {
 	if len(files) == 0 {
 		return nil
 	}
-	if locked.Use.Opens.Append == 0 && hasStaleSize(locked) && slices.Contains(files, locked) {
+	if locked.Use.Opens().Append == 0 && hasStaleSize(locked) && slices.Contains(files, locked) {
 		err = c.refreshSize(o, locked)
 	}
 	ends, drops := map[*inode.Inode]*endRefresh{}, map[*inode.Inode]*staleDrop{}
 	for _, in := range files {
-		if in.Use.Opens.Append > 0 && (hasStaleSize(in) || c.ends[in] != nil) {
+		if in.Use.Opens().Append > 0 && (hasStaleSize(in) || c.ends[in] != nil) {
 			ends[in] = c.refreshEnd(in)
 		}
 		if in.HasStalePages() {
@@ -94,7 +94,7 @@ func (c *Cache) BeforeUnlock(o *op.Op) error {
 // BeforeFsync drops, at an msync, the pages that other hosts can outdate without notice. A later store
 // that equals such a page would not be seen as a change.
 func (c *Cache) BeforeFsync(o *op.Op, in *inode.Inode) error {
-	if !in.Mapping.MayBeDirty() || !in.HasStalePages() || in.Mapping.WriteBacks == 0 {
+	if !in.Mapping.MayBeDirty() || !in.HasStalePages() || in.Mapping.WriteBacks() == 0 {
 		return nil
 	}
 	return c.WriteBack(o, in, extent.Whole)
@@ -108,7 +108,7 @@ type staleDrop struct {
 }
 
 func (c *Cache) dropStale(in *inode.Inode) *staleDrop {
-	except := slices.Clone(in.Kernel.Reads.Blocked)
+	except := slices.Clone(in.Kernel.Reads.Blocked())
 	dropped := c.dropParts(in, extent.Whole.Without(except))
 	done, finish := context.WithCancel(context.Background())
 	go func() {
@@ -124,11 +124,12 @@ func (c *Cache) awaitDrops(o *op.Op, drops map[*inode.Inode]*staleDrop) error {
 		for drop.done.Err() == nil {
 			patience, stop := context.WithTimeout(context.Background(), lockPatience)
 			err := awaitEither(o, in, drop.done, patience)
-			if stop(); err != nil {
+			stop()
+			if err != nil {
 				return err
 			}
 			isNew := func(r extent.Range) bool { return !slices.Contains(drop.except, r) }
-			if drop.done.Err() == nil && slices.ContainsFunc(in.Kernel.Reads.Blocked, isNew) {
+			if drop.done.Err() == nil && slices.ContainsFunc(in.Kernel.Reads.Blocked(), isNew) {
 				drop = c.dropStale(in)
 			}
 		}
@@ -165,7 +166,8 @@ func (c *Cache) refreshEnd(in *inode.Inode) *endRefresh {
 		all = &endRefreshes{}
 		c.ends[in] = all
 		in.Go("refresh end", func(o *op.Op) {
-			for o.SetExclusive(true); all.next != nil; all.running.end() {
+			o.SetExclusive(true)
+			for ; all.next != nil; all.running.end() {
 				all.running, all.next = all.next, nil
 				if err := c.refreshSize(o, in); err != nil && !errors.Is(err, op.ErrClosed) {
 					c.env.Log.Warn().Err(err).Stringer("ino", in.Ino).Msg("cannot refresh a file's end: an append may leave an old position")

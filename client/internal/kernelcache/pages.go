@@ -39,20 +39,11 @@ func (c *Cache) Policy() Policy {
 // Opened decides how a handle uses the page cache, which the kernel fixes at the open (F8). Appends are
 // direct, because the page cache splits a write at page boundaries.
 func (c *Cache) Opened(h *inode.Handle) {
-	in, policy := h.Inode, c.Policy()
-	switch {
-	case !h.Read || h.Append || c.notifier != nil && !c.notifier.Grows():
-		h.Direct = true
-	case policy == Mappable:
-		h.Direct = false
-	case in.Attr.Size == 0 && c.pager != nil:
-		h.Direct = true // the kernel would answer a cached read itself, and the access time would stay
-	case policy == LargeFiles && in.Attr.Size >= minCachedSize:
-		h.Direct = in.Cap.Issued&(caps.FileShared|caps.FileExcl) == 0 // another host may be writing
-	}
+	in := h.Inode
+	h.ChooseCaching(c.isDirect(h), h.KeepsPages)
 	if h.Read && h.Write && in.Mapping == nil && c.pager != nil {
-		in.Mapping = &inode.Mapping{Inode: in, Epoch: 1}
-		in.Mapping.Bases, h.Keep = c.bases.NewFile(in.Mapping), false // the pages have no bases
+		in.Mapping = inode.NewMapping(in, &c.bases)
+		h.ChooseCaching(h.Direct, false) // the pages have no bases
 		// A snapshot recalls pages only from writers and known mappings. If a revoke has taken Fw
 		// since the open's reply, its answer has not mentioned this mapping.
 		if !in.Holds(caps.FileWr) {
@@ -63,25 +54,39 @@ func (c *Cache) Opened(h *inode.Handle) {
 	c.NoteShared(in)
 }
 
+func (c *Cache) isDirect(h *inode.Handle) bool {
+	switch in, policy := h.Inode, c.Policy(); {
+	case !h.Read || h.Append || c.notifier != nil && !c.notifier.Grows():
+		return true
+	case policy == Mappable:
+		return false
+	case in.Attr.Size == 0 && c.pager != nil:
+		return true // the kernel would answer a cached read itself, and the access time would stay
+	case policy == LargeFiles && in.Attr.Size >= minCachedSize:
+		return in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0 // another host may be writing
+	}
+	return h.Direct
+}
+
 // Closed follows the close of a handle.
 func (c *Cache) Closed(in *inode.Inode) {
-	if in.Use.Opens.ReadWrite == 0 && in.Mapping != nil {
+	if in.Use.Opens().ReadWrite == 0 && in.Mapping != nil {
 		in.Mapping.Bases.Clear()
 		in.Mapping = nil
 	}
-	if refreshes := c.ends[in]; refreshes != nil && in.Use.Opens.Append == 0 {
+	if refreshes := c.ends[in]; refreshes != nil && in.Use.Opens().Append == 0 {
 		refreshes.end() // a hold would keep the mount busy
 	}
-	if !in.Use.Opens.Any() {
+	if !in.Use.Opens().Any() {
 		c.shared.Remove(in)
 	}
 }
 
 // Filling records that the kernel is about to have new pages.
 func (c *Cache) Filling(in *inode.Inode) {
-	k := &in.Kernel
-	if k.Known, k.Pages, k.OldPages, k.Fills = true, true, k.OldPages || !in.Holds(caps.FileCache), k.Fills+1; in.Mapping != nil {
-		in.Mapping.Fills++
+	in.Kernel.Fill(in.Holds(caps.FileCache))
+	if in.Mapping != nil {
+		in.Mapping.Fill()
 	}
 	in.Save()
 	c.NoteShared(in)
@@ -89,27 +94,14 @@ func (c *Cache) Filling(in *inode.Inode) {
 
 // epoch returns the present one, or 0 if other hosts may change the file.
 func epoch(m *inode.Mapping) pagebase.Epoch {
-	if !m.Inode.Cap.Issued.Has(caps.FileBuffer) {
+	if !m.Inode.Cap.Issued().Has(caps.FileBuffer) {
 		return 0
 	}
-	return m.Epoch
+	return m.Epoch()
 }
 
-func mayLackBases(m *inode.Mapping) bool { return epoch(m) != 0 && !m.Inode.Cap.Revoking && !m.Lost() }
-
-func beginIO(m *inode.Mapping, r extent.Range, read bool) *inode.PageIO {
-	io := &inode.PageIO{Range: r, Read: read}
-	for _, other := range m.IOs {
-		if other.Read != read && other.Overlaps(r) {
-			io.Raced, other.Raced = append(io.Raced, other.Range), append(other.Raced, r)
-		}
-	}
-	m.IOs = append(m.IOs, io)
-	return io
-}
-
-func endIO(m *inode.Mapping, io *inode.PageIO) {
-	m.IOs = slices.DeleteFunc(m.IOs, func(x *inode.PageIO) bool { return x == io })
+func mayLackBases(m *inode.Mapping) bool {
+	return epoch(m) != 0 && !m.Inode.Cap.Revoking() && !m.Lost()
 }
 
 // need waits for the cap of a page READ or a write-back, so that no other host is buffering.
@@ -122,7 +114,7 @@ func (c *Cache) need(o *op.Op, in *inode.Inode, bit caps.Bits) error {
 
 // Read serves a read that bypasses the pages. Without a Pager it fills them unless the handle is direct.
 func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range, direct bool) ([]byte, error) {
-	if in := h.Inode; direct && in.Mapping.MayBeDirty() && c.Policy() == Mappable || c.pager != nil && in.Kernel.OldPages {
+	if in := h.Inode; direct && in.Mapping.MayBeDirty() && c.Policy() == Mappable || c.pager != nil && in.Kernel.OldPages() {
 		c.dropBriefly(o, in, r) // mappings then agree with the read
 	}
 	return c.files.Read(o, h, r, c.pager == nil && !direct)
@@ -131,27 +123,25 @@ func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range, direct bool) ([]
 // ReadPages serves a READ for the page cache, which the caller has counted in Kernel.Reads.
 func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, error) {
 	in, k := h.Inode, &h.Inode.Kernel
-	turn := k.Syncs.Begun
+	turn := k.SyncsBegun()
 	data, err := c.readPages(o, h, r)
-	if c.noteHoles(o, in, data, r.Off); err != nil || uint64(len(data)) == r.Len() {
+	c.noteHoles(o, in, data, r.Off)
+	if err != nil || uint64(len(data)) == r.Len() {
 		return data, err
 	}
 	// The kernel takes where a reply ends for the end of the file, unless it has heard of another end
 	// since it asked (S3). So a READ that finds nothing lets those go first that find the end.
 	if len(data) == 0 {
-		k.Reads.Empty++
-		defer func() { k.Reads.Empty-- }()
-		for k.Reads.All > k.Reads.Empty {
-			if err := o.Wait(op.ForObjects.On(in.Ino), k.Reads.Fewer.Next()); err != nil {
+		k.Reads.BeginEmpty()
+		defer k.Reads.EndEmpty()
+		for !k.Reads.OnlyEmpty() {
+			if err := o.Wait(op.ForObjects.On(in.Ino), k.Reads.Fewer()); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if end := r.Off + uint64(len(data)); turn == k.Syncs.Begun {
-		if end < k.MaxSize && !slices.Contains(k.Reads.Short, o.PID) {
-			k.Reads.Short = append(k.Reads.Short, o.PID)
-		}
-		k.Size.Unknown, k.MaxSize = k.Size.Unknown || end < k.MaxSize, end // the kernel may ignore the end
+	if turn == k.SyncsBegun() {
+		k.ReadEndedAt(r.Off+uint64(len(data)), o.PID)
 	}
 	return data, nil
 }
@@ -159,15 +149,16 @@ func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 func (c *Cache) readPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, error) {
 	in, m, reads := h.Inode, h.Inode.Mapping, &h.Inode.Kernel.Reads
 	var io *inode.PageIO
-	if in.Use.LastRead = c.env.Now(); m != nil {
-		io = beginIO(m, r, true)
-		defer endIO(m, io)
+	in.Use.NoteRead(c.env.Now())
+	if m != nil {
+		io = m.BeginIO(r, true)
+		defer m.EndIO(io)
 		c.evictBases(o, m, int(r.Len()))
 	}
-	reads.Blocked = append(reads.Blocked, r) // the kernel keeps these pages locked meanwhile
+	reads.Block(r)
 	err := c.admitRead(o, in)
-	i := slices.Index(reads.Blocked, r)
-	if reads.Blocked = slices.Delete(reads.Blocked, i, i+1); err != nil {
+	reads.Unblock(r)
+	if err != nil {
 		return nil, err
 	} else if m == nil {
 		return c.files.Read(o, h, r, true)
@@ -194,11 +185,8 @@ func (c *Cache) noteHoles(o *op.Op, in *inode.Inode, data []byte, off uint64) {
 		if !bytes.Equal(block, zeroBlock[:len(block)]) {
 			continue
 		}
-		holes, r, before := &in.Kernel.Holes, extent.At(off, len(data)), in.MayHaveDirtyHoles()
-		if holes.Read > holes.Flushed {
-			r = extent.Between(min(r.Off, holes.Off), max(r.End, holes.End))
-		}
-		holes.Range, holes.Read = r, holes.Read+1
+		before := in.MayHaveDirtyHoles()
+		in.Kernel.Holes.Read(extent.At(off, len(data)))
 		if n := c.notifier; n != nil && !before && in.MayHaveDirtyHoles() && in.KernelTrustsAttrs() {
 			o.Unlocked(func() { n.Attrs(in.Ino) })
 		}
@@ -227,7 +215,7 @@ func (c *Cache) evictBases(o *op.Op, of *inode.Mapping, n int) {
 		m, r := ch.File.Owner, extent.At(ch.Off, pagebase.ChunkSize)
 		mark := m.Inode.Lock(o)
 		switch clock := ch.File.Clock(); {
-		case slices.ContainsFunc(m.IOs, func(io *inode.PageIO) bool { return io.Overlaps(r) }):
+		case slices.ContainsFunc(m.IOs(), func(io *inode.PageIO) bool { return io.Overlaps(r) }):
 			// Its pages may be locked, by the caller too.
 		case !m.MayBeDirty():
 			ch.Drop(clock)
@@ -247,9 +235,9 @@ func (c *Cache) evictBases(o *op.Op, of *inode.Mapping, n int) {
 
 // Drop begins to write back and drop pages. The channel is closed when that is done.
 func (c *Cache) Drop(in *inode.Inode, r extent.Range) <-chan struct{} {
-	done, n, pager, fills := make(chan struct{}), c.notifier, c.pager, in.Kernel.Fills
+	done, n, pager, fills := make(chan struct{}), c.notifier, c.pager, in.Kernel.Fills()
 	m := cmp.Or(in.Mapping, &inode.Mapping{})
-	mappedFills := m.Fills
+	mappedFills := m.Fills()
 	go func() {
 		defer close(done)
 		if pager != nil {

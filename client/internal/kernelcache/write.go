@@ -41,7 +41,8 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 		err := c.throughPages(o, in, data, off, write)
 		if fl.Append && in.Attr.Size != r.End && in.Mapping != nil { // O_APPEND was set after the open
 			in.Mapping.Bases.Outdate(0, extent.EndOfFile)
-			in.Kernel.OldPages, in.Kernel.Behind = true, true
+			in.Kernel.WrongPage()
+			in.Kernel.FallBehind()
 			c.Drop(in, extent.Whole)
 		}
 		return err
@@ -53,7 +54,8 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 	}
 	// An append for which the kernel had an old end has left a wrong position (P4), but the next will not.
 	n, size := c.notifier, in.Attr.Size
-	if in.Kernel.MaxSize = max(in.Kernel.MaxSize, r.End, size); c.pager != nil && size > r.End {
+	in.Kernel.MayHaveSize(max(r.End, size))
+	if c.pager != nil && size > r.End {
 		o.Unlocked(func() { n.Size(in.Ino, size) })
 	}
 	return nil
@@ -63,18 +65,18 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 // back before it, and mappings show it afterwards. Not every kernel does that itself.
 func (c *Cache) Bypass(o *op.Op, in *inode.Inode, r extent.Range, change func() error) error {
 	if m := in.Mapping; m != nil {
-		defer endIO(m, beginIO(m, r, false))
+		defer m.EndIO(m.BeginIO(r, false))
 		if m.MayBeDirty() && (m.Bases.Outdate(r.Off, r.End) || m.HasBaseless()) {
 			c.dropBriefly(o, in, r)
 		}
 	}
 	err := change()
 	switch {
-	case c.pager == nil || !in.Kernel.Pages && !in.HasStalePages():
-	case in.Use.Opens.Read > 0:
+	case c.pager == nil || !in.Kernel.Pages() && !in.HasStalePages():
+	case in.Use.Opens().Read > 0:
 		c.dropBriefly(o, in, r)
 	default:
-		in.Kernel.OldPages = true
+		in.Kernel.WrongPage()
 	}
 	return err
 }
@@ -87,14 +89,14 @@ func (c *Cache) throughPages(o *op.Op, in *inode.Inode, data []byte, off uint64,
 	if m == nil {
 		return write()
 	}
-	io := beginIO(m, extent.At(off, len(data)), false)
-	defer endIO(m, io)
+	io := m.BeginIO(extent.At(off, len(data)), false)
+	defer m.EndIO(io)
 	var reread []extent.Range
 	for at, part := range pagebase.Split(off, data) {
-		if r := extent.At(at, len(part)); m.Bases.ReadByOther(at, m.LastWrite, o.PID) {
+		if r := extent.At(at, len(part)); m.Bases.ReadByOther(at, m.LastWrite(), o.PID) {
 			m.Bases.Outdate(r.Off, r.End)
 			reread = append(reread, r)
-		} else if m.Written += len(part); m.Written > maxWrittenBases && mayLackBases(m) && !m.Bases.Covers(at, part) {
+		} else if m.CountWritten(len(part)) > maxWrittenBases && mayLackBases(m) && !m.Bases.Covers(at, part) {
 			m.NoteBaseless()
 		} else {
 			m.Bases.Write(at, part, epoch(m))
@@ -111,7 +113,7 @@ func (c *Cache) throughPages(o *op.Op, in *inode.Inode, data []byte, off uint64,
 	for _, r := range slices.Clone(io.Raced) {
 		c.dropBriefly(o, in, extent.Between(max(r.Off, io.Off), min(r.End, io.End)))
 	}
-	m.LastWrite = m.Bases.Clock()
+	m.EndCachedWrite()
 	return err
 }
 
@@ -126,7 +128,7 @@ func (c *Cache) WriteFailed(o *op.Op, in *inode.Inode, r extent.Range) {
 		c.dropBriefly(o, in, extent.Between(r.Off, lastPage))
 	}
 	c.Filling(in)
-	in.Kernel.OldPages = true
+	in.Kernel.WrongPage()
 	c.Drop(in, extent.Between(lastPage, r.End))
 }
 
@@ -137,12 +139,13 @@ func (c *Cache) checkPage(o *op.Op, m *inode.Mapping, r extent.Range, written []
 		return // unmounted
 	}
 	var cached []byte
-	switch o.Unlocked(func() { cached = pager.Peek(in.Ino, r.Off, len(written)) }); {
+	o.Unlocked(func() { cached = pager.Peek(in.Ino, r.Off, len(written)) })
+	switch {
 	case bytes.Equal(cached, written):
 		m.Bases.WrittenBack(r.Off, written)
 	case bytes.HasPrefix(written, cached):
 		// The write itself may hold the page's lock, or the rest is past the size that the kernel knows.
-		in.Kernel.OldPages = true
+		in.Kernel.WrongPage()
 		c.Drop(in, r)
 	default:
 		c.dropBriefly(o, in, r)
@@ -156,17 +159,15 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		c.Filling(in)
 		return c.files.WritePages(o, in, data, off)
 	}
-	in.Use.LastWrite = c.env.Now()
-	m.Waiting++
-	err := c.need(o, in, caps.FileWr)
-	if m.Waiting--; err != nil {
+	in.Use.NoteWrite(c.env.Now())
+	if err := m.AwaitFw(func() error { return c.need(o, in, caps.FileWr) }); err != nil {
 		return err
 	}
 	if m.Lost() && !m.Bases.Covers(off, data) {
 		c.files.Data.Losses.Writes(in, in.Path(), uint64(len(data)), op.ErrLost)
 		return op.ErrLost
 	}
-	in.Use.Writes++ // the changes are valid for the caps of this moment
+	in.Use.BeginWrite() // the changes are valid for the caps of this moment
 	defer in.EndWrite()
 	defer c.wroteBack(m)
 	// Bytes past the end would show when the file grows.
@@ -183,9 +184,8 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 // wroteBack counts a write-back. The first one shows that a program stores to a mapping, which the
 // rank must know for snapshots.
 func (c *Cache) wroteBack(m *inode.Mapping) {
-	m.Inode.Cap.Progressed = true
-	m.WriteBacks++
-	if m.WriteBacks == 1 {
+	m.Inode.Cap.NoteProgress()
+	if m.WroteBack() {
 		c.files.Caps.Update(m.Inode)
 	}
 }
@@ -207,8 +207,9 @@ func (c *Cache) writeChanges(o *op.Op, in *inode.Inode, off uint64, s objio.Span
 			return err
 		}
 	}
-	defer data.Hold(in, s)()
-	for data.Cancel(room); writeback.MustPrecede(in, r); {
+	defer data.Charge(in, s)()
+	data.Cancel(room)
+	for writeback.MustPrecede(in, r) {
 		if err := data.AwaitProgress(o, in); err != nil {
 			return err
 		}
@@ -223,7 +224,8 @@ func (c *Cache) writeChanges(o *op.Op, in *inode.Inode, off uint64, s objio.Span
 		}
 		return res[0], nil
 	})
-	if in.Blocks.Forget(); err == nil {
+	in.Blocks.Forget()
+	if err == nil {
 		fileio.StoredPages(in, r)
 	}
 	return err

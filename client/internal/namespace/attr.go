@@ -18,7 +18,7 @@ import (
 // Stat makes the attributes of in current. Without forStat the answer only precedes a read or a seek.
 func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockCount, error) {
 	err, mask := in.AwaitTruncate(o), inode.StatMask
-	if !in.Cap.Issued.Has(caps.XattrShared) {
+	if !in.Cap.Issued().Has(caps.XattrShared) {
 		mask |= wire.MaskXattr // a change of xattrs moves ctime
 	}
 	switch {
@@ -84,7 +84,7 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 		return inode.Attr{}, err
 	}
 	if cl != nil {
-		in.Kernel.Auth.Adopted = in.Kernel.Auth.Last // the kernel never ignores this reply
+		in.Kernel.Auth.AdoptAll() // the kernel never ignores this reply
 	}
 	return in.ShowOnce(), nil
 }
@@ -92,20 +92,11 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 // setTimes changes mtime and atime under Fx, where nobody else can look, and reports whether it could.
 // So a copy that sets the times after writing costs no request, and its data stays buffered.
 func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
-	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking || in.Use.Writes > 0 ||
-		!in.Knows(wire.MaskFile) || !in.Cap.Issued.Has(caps.FileExcl|caps.FileWr) {
+	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking() || in.Use.Writes() > 0 ||
+		!in.Knows(wire.MaskFile) || !in.Cap.Issued().Has(caps.FileExcl|caps.FileWr) {
 		return false
 	}
-	a, now := &in.Attr, wire.TimeOf(time.Now())
-	if atime, _ := in.SetTimes(set, to, now); atime {
-		in.Dirty.Set |= wire.SetAtime
-	}
-	if a.Ctime = wire.MaxTime(a.Ctime, now); set&wire.SetCtime != 0 {
-		a.Ctime = wire.MaxTime(a.Ctime, to.Ctime)
-	}
-	in.TimeSeq++
-	in.MarkDirty()
-	in.SaveSetAttrs()
+	in.SetTimesLocally(set, to, wire.TimeOf(time.Now()))
 	return true
 }
 
@@ -135,8 +126,9 @@ func (n *Namespace) ChangeXattr(o *op.Op, in *inode.Inode, r *wire.Request) erro
 		return err
 	}
 	cl, err := n.Permit.AsOwner(o, in, r)
-	if cl.Release(); err == nil && (cl.Reply.Target == nil || !cl.Reply.Target.HasXattrs) {
-		in.Fresh &^= wire.MaskXattr | wire.MaskAuth
+	cl.Release()
+	if err == nil && (cl.Reply.Target == nil || !cl.Reply.Target.HasXattrs) {
+		in.MarkStale(wire.MaskXattr | wire.MaskAuth)
 	}
 	return err
 }

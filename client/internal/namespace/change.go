@@ -24,15 +24,16 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 	if err := n.Quotas.Name(o, &charge, dir, r); err != nil {
 		return err
 	}
-	dir.AsDir().Timeouts.Changing++
-	newDir.AsDir().Timeouts.Changing++
+	dir.AsDir().Timeouts.BeginChange()
+	newDir.AsDir().Timeouts.BeginChange()
 	if r.Op == wire.OpRename {
 		n.prepareRename(o, dir, newDir, r)
 	}
 	name, newName := r.Name, r.NewName
 	cl, err := n.Changes.Change(o, r)
 	err = finish(cl, err)
-	if cl.Release(); errors.Is(err, op.ErrInterrupted) {
+	cl.Release()
+	if errors.Is(err, op.ErrInterrupted) {
 		// The kernel goes on with the old names, while the change may still take effect. The rank revokes
 		// nothing from the author of a change, so the names expire now and get no timeout until the reply.
 		n.Kernel.Expire(o, dir, timeouts.Only(name, newName))
@@ -52,9 +53,8 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 }
 
 func (n *Namespace) changed(dir *inode.Inode) {
-	dir.Dir.Timeouts.Changing--
 	dir.Dir.UsedAt = n.Env.Now()
-	dir.Dir.Timeouts.Changed = dir.Dir.UsedAt
+	dir.Dir.Timeouts.EndChange(dir.Dir.UsedAt)
 }
 
 // prepareRename ends the timeout of a name that is about to move to another rank. The kernel would carry
@@ -206,11 +206,11 @@ func (n *Namespace) Create(o *op.Op, dir *inode.Inode, r wire.Request) (e inode.
 // openCreated does what is left after the reply, most of it if the file existed or is at another rank.
 func (n *Namespace) openCreated(o *op.Op, dir *inode.Inode, cl *request.Call, r *wire.Request) (err error) {
 	in, m := cl.Target, cl.Reply
-	if in.Cap.Pending.Has(caps.FileBuffer) && in.Attr.Size == 0 && in.TruncSeq == 0 && !in.Use.Opens.Any() {
-		in.Inline.Max = m.InlineMax
+	if in.Cap.Pending().Has(caps.FileBuffer) && in.Attr.Size == 0 && in.TruncSeq == 0 && !in.Use.Opens().Any() {
+		in.Inline.Permit(m.InlineMax)
 	}
 	if r.Op == wire.OpTmpfile {
-		in.Quota.Realm = dir.Quota.Realm
+		in.Quota.Assume(dir.Quota.Realm())
 	}
 	if m.Far != nil { // its rank has opened nothing yet
 		err = n.Requests.Fetch(o, in, inode.StatMask)
@@ -247,10 +247,11 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 		return syscall.ESTALE
 	case in.Used():
 		return syscall.EBUSY
-	case !unused.Holds(&in.Attr):
+	case !unused.Holds(new(in.Attr)):
 		return syscall.ECANCELED
 	}
-	if unused.AgedCap = 0; n.Env.Now()-r.capSince > 2*in.At.Validity {
+	unused.AgedCap = 0
+	if n.Env.Now()-r.capSince > 2*in.At.Validity {
 		unused.AgedCap = r.capID
 	}
 	err := n.remove(o, dir, dir, &wire.Request{Op: wire.OpUnlink, Ino: r.Dir, Name: r.Name,
@@ -266,11 +267,11 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 		return capErr
 	}
 	defer in.Unref()
-	if in.Cap.ID == 0 {
+	if in.Cap.ID() == 0 {
 		capErr = n.Requests.Fetch(o, in, wire.MaskAuth)
 	}
-	if in.Cap.ID != r.capID {
-		r.capID, r.capSince = in.Cap.ID, n.Env.Now()
+	if in.Cap.ID() != r.capID {
+		r.capID, r.capSince = in.Cap.ID(), n.Env.Now()
 	}
 	return cmp.Or(capErr, err)
 }

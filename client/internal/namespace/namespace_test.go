@@ -54,7 +54,7 @@ func TestLookupAsksOnceAndTrustsOnlyCoveredNames(t *testing.T) {
 		w.Reply(w.Asked(wire.OpLookup), wire.Reply{Target: ct.Stat(7, ct.Shared)})
 		x.Ends(nil)
 		w.Noted()
-		ct.Equal(w, "references of the kernel", w.Inodes.Get(7).Kernel.Lookups, 3)
+		ct.Equal(w, "references of the kernel", w.Inodes.Get(7).Kernel.Lookups(), 3)
 	})
 }
 
@@ -69,7 +69,8 @@ func TestListingIsCachedOnlyIfFsLastedThroughout(t *testing.T) {
 				})
 				w.Reply(w.Asked(wire.OpReaddir), wire.Reply{End: cookie > 0,
 					Entries: []wire.DirEntry{{Name: fmt.Sprint(cookie), Ino: 7, Cookie: cookie + 10}}})
-				if x.Ends(nil); !lasts && cookie == 0 {
+				x.Ends(nil)
+				if !lasts && cookie == 0 {
 					w.Grant(w.Root, caps.Pin)
 					w.Grant(w.Root, ct.Shared)
 				}
@@ -103,9 +104,9 @@ func TestKilledChangeExpiresItsNameAndCountsUntilTheReply(t *testing.T) {
 			return n.Remove(o, w.Root, w.Root, wire.Request{Op: wire.OpUnlink, Ino: 1, Name: "a"})
 		}).Kill().Ends(op.ErrInterrupted)
 		w.Noted("expire a: true, b: false", "expire a: true, b: false") // as source and as destination
-		ct.Equal(w, "changing", w.Root.Dir.Timeouts.Changing > 0, true)
+		ct.Equal(w, "changing", w.Root.Dir.Timeouts.Changing(), true)
 		w.Reply(w.Asked(wire.OpUnlink), wire.Reply{})
-		ct.Equal(w, "changing after the reply", w.Root.Dir.Timeouts.Changing, 0)
+		ct.Equal(w, "changing after the reply", w.Root.Dir.Timeouts.Changing(), false)
 	})
 }
 

@@ -59,7 +59,7 @@ func NewEnv(log zerolog.Logger, now func() int64) *Env {
 // Op is one call of the client, or one piece of its background work. It belongs to one goroutine.
 type Op struct {
 	Caller
-	lock.Hold
+	lock.Stack
 	Background bool // no caller waits for it, so Waits keeps no durations
 	env        *Env
 	waiting    waiter
@@ -75,7 +75,8 @@ func (e *Env) BeginExclusive(k *Caller) *Op { return e.begin(k, true) }
 
 func (e *Env) begin(k *Caller, exclusive bool) *Op {
 	o := spare.Get().(*Op)
-	if o.env = e; k != nil {
+	o.env = e
+	if k != nil {
 		o.Caller = *k
 	}
 	o.Acquire(&e.mount, exclusive)

@@ -52,7 +52,7 @@ func open(w *ct.World, p *prefetch.Walker, ino wire.Ino) {
 	in := w.Inodes.Get(ino)
 	w.With(in, func(o *op.Op) {
 		asked := !in.Prefetched()
-		in.Use.LastRead = w.Env.Now()
+		in.Use.NoteRead(w.Env.Now())
 		p.Opened(o, in, asked)
 	})
 }
@@ -80,7 +80,7 @@ func TestDataWindowWidensWithUseAndNarrowsWithWaste(t *testing.T) {
 		ct.Equal(w, "files used and wasted", []uint64{used / fileBytes, wasted / fileBytes}, []uint64{3, 5})
 		open(w, p, 21)
 		open(w, p, 22)
-		ct.Equal(w, "a guess after that", w.Inodes.Get(23).Guess.Amount, 0)
+		ct.Equal(w, "a guess after that", w.Inodes.Get(23).Guess.Amount(), 0)
 	})
 }
 

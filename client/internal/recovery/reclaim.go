@@ -30,7 +30,7 @@ type reclaim struct {
 	ranks     map[*session.Session]*evictedSession
 	files     map[*inode.Inode]*strandedFile
 	changes   []*strandedChange // in the order of each session
-	held      []*request.Call   // to be started at the end
+	postponed []*request.Call   // to be started at the end
 	lostLocks bool
 }
 
@@ -62,9 +62,9 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 		files: map[*inode.Inode]*strandedFile{}}
 	if old := r.reclaim; old != nil {
 		old.end(o)
-		next.held = old.held
+		next.postponed = old.postponed
 	}
-	next.hold(r.Sessions.TakeHeld()...)
+	next.postpone(r.Sessions.TakeHeld()...)
 	r.reclaim = next
 	for in := range r.Inodes.All {
 		next.strand(in)
@@ -76,12 +76,13 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	return next
 }
 
-func (r *reclaim) hold(calls ...*session.Call) {
+func (r *reclaim) postpone(calls ...*session.Call) {
 	for _, cl := range calls {
-		if request.Of(cl).SavedUnlock = nil; cl.Reclaims {
+		request.Of(cl).SavedUnlock = nil
+		if cl.Reclaims {
 			cl.Fail(op.ErrLost)
 		} else {
-			r.held = append(r.held, request.Of(cl))
+			r.postponed = append(r.postponed, request.Of(cl))
 		}
 	}
 }
@@ -95,7 +96,7 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 		}
 		cl := request.Of(e.Call)
 		if !e.Early && (cl.Reclaims || !s.Known) {
-			r.hold(e.Call)
+			r.postpone(e.Call)
 			continue
 		}
 		ch := &strandedChange{Entry: e, call: cl, rank: r.ranks[s], inodes: cl.Awaits,
@@ -111,7 +112,7 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 		r.changes = append(r.changes, ch)
 		cl.Settled(o, 0)
 	}
-	r.hold(reads...)
+	r.postpone(reads...)
 }
 
 func (r *reclaim) opened(s *session.Session, m *wire.SessionOpened) {
@@ -138,7 +139,8 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 		r.Kernel.Expire(o, dir, timeouts.Any)
 	}
 	close(r.forgotten)
-	if r.awaitRanks(o); r.over() {
+	r.awaitRanks(o)
+	if r.over() {
 		return
 	}
 	r.takeFlushes()
@@ -147,15 +149,16 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 			ch.settled = ch.applied() || r.replay(o, ch)
 		}
 	}
-	if r.restoreFiles(o); r.over() {
+	r.restoreFiles(o)
+	if r.over() {
 		return
 	}
 	r.end(o)
 	r.reclaim = nil
 	for _, cl := range r.Sessions.EndReclaim() {
-		r.held = append(r.held, request.Of(cl))
+		r.postponed = append(r.postponed, request.Of(cl))
 	}
-	for _, cl := range r.held {
+	for _, cl := range r.postponed {
 		r.restart(cl)
 	}
 }
@@ -194,7 +197,8 @@ func (r *reclaim) takeFlushes() {
 			if _, applied := rank.applied[e.Tid]; applied || f == nil {
 				continue
 			}
-			if f.unstored, f.set = true, f.set|e.Flush.Set; len(e.Flush.Inline) > 0 {
+			f.unstored, f.set = true, f.set|e.Flush.Set
+			if len(e.Flush.Inline) > 0 {
 				f.data = slices.Insert(f.data, 0, extent.Extent{Data: e.Flush.Inline})
 			}
 		}
@@ -210,7 +214,8 @@ func (r *reclaim) ask(o *op.Op, req *wire.Request, then func()) error {
 		return op.ErrLost
 	}
 	cl := r.Requests.New(req)
-	if cl.Abandoned = true; req.Op == wire.OpSetlk {
+	cl.Abandoned = true
+	if req.Op == wire.OpSetlk {
 		cl = r.Locks.NewCall(req, nil)
 	}
 	record := cl.OnReply
@@ -233,13 +238,15 @@ func (r *reclaim) replay(o *op.Op, ch *strandedChange) bool {
 	if in == nil { // the rank had answered it, and its successor has lost it
 		return false
 	}
-	switch req.Flags, req.Expect = wire.ReqReclaim, nil; req.Op {
+	req.Flags, req.Expect = wire.ReqReclaim, nil
+	switch req.Op {
 	case wire.OpCreate:
 		req.Want, req.OpenFlags = 0, req.OpenFlags|syscall.O_EXCL
 	case wire.OpUnlink, wire.OpRmdir:
-		req.Expect = &wire.Expect{Name: &in.Ino}
+		req.Expect = &wire.Expect{Name: new(in.Ino)}
 	case wire.OpRename:
-		if req.Expect = (&wire.Expect{Name: &in.Ino, NewName: new(wire.Ino)}); replaced != nil {
+		req.Expect = (&wire.Expect{Name: new(in.Ino), NewName: new(wire.Ino)})
+		if replaced != nil {
 			*req.Expect.NewName = replaced.Ino
 			if !r.restore(o, r.files[in]) || r.Data.Settle(o, in) != nil || r.Data.Losses.TakeUnreported(o, in.Ino) != nil {
 				return false
@@ -272,7 +279,8 @@ func (r *reclaim) end(o *op.Op) {
 	r.takeFlushes()
 	emptied := map[string]bool{}
 	for _, f := range r.files {
-		if r.lose(f); f.lost && !f.deleted {
+		r.lose(f)
+		if f.lost && !f.deleted {
 			emptied[f.path] = true
 		}
 	}
@@ -294,7 +302,7 @@ func (r *reclaim) end(o *op.Op) {
 			cl.Fail(op.ErrLost)
 		}
 	}
-	r.held = append(again, r.held...)
+	r.postponed = append(again, r.postponed...)
 	for in := range r.files {
 		in.Stranded = false
 		in.Save()
@@ -323,7 +331,7 @@ func (r *reclaim) changeLost(req *wire.Request, path string) {
 
 func (r *reclaim) restart(cl *request.Call) {
 	switch req, in := cl.Req, r.Inodes.Get(cl.Req.Ino); {
-	case req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock && in != nil && in.Errors.LocksLost == r.life:
+	case req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock && in != nil && in.Errors.LocksLost() == r.life:
 		cl.Fail(op.ErrLost)
 	case cl.Cancelled: // a signal has ended this wait for a lock, and no rank has it any more
 		cl.Reply = &wire.Reply{Errno: uint32(syscall.EINTR)}

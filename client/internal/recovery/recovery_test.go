@@ -88,7 +88,7 @@ func TestWhatCannotBeReclaimedIsReported(t *testing.T) {
 		}
 		ct.Equal(w, "losses", slices.Sorted(slices.Values(lost)), []string{"/f7 data", "/f8 locks"})
 		ct.Equal(w, "errors", []error{written.TakeError(), lockedFile.TakeError(), idle.TakeError()}, []error{op.ErrLost, op.ErrLost, nil})
-		ct.Equal(w, "caps, object operations", []int{int(idle.Inode.Cap.Issued), w.Objects.Submitted}, []int{0, 0})
+		ct.Equal(w, "caps, object operations", []int{int(idle.Inode.Cap.Issued()), w.Objects.Submitted}, []int{0, 0})
 	})
 }
 
@@ -105,7 +105,8 @@ func TestUnansweredChangeRunsOnceAtMost(t *testing.T) {
 		run(t, func(w *ct.World) {
 			x := w.Go(nil, func(o *op.Op) error { return w.Requests.Run(o, &wire.Request{Op: wire.OpUnlink, Ino: 1, Name: "a"}) })
 			w.Asked(wire.OpUnlink)
-			if evict(w, c.next); c.again {
+			evict(w, c.next)
+			if c.again {
 				w.Reply(w.Asked(wire.OpUnlink), wire.Reply{})
 			}
 			w.AskedAll()

@@ -35,11 +35,11 @@ type strandedFile struct {
 
 // strand takes the buffer out of in, if the eviction costs it anything.
 func (r *reclaim) strand(in *inode.Inode) {
-	unstored := in.Buffer != nil || in.Dirty.Is || in.Use.Writes > 0
-	if in.Stranded = unstored || in.Dirty.Flushes > 0 || !in.Locks.Empty(); in.Stranded {
+	unstored := in.Buffer != nil || in.Dirty.Unsent() || in.Use.Writes() > 0
+	if in.Stranded = unstored || in.Dirty.Flushes() > 0 || !in.Locks.Empty(); in.Stranded {
 		in.Ref()
 		r.files[in] = &strandedFile{in: in, path: in.Path(), deleted: in.Attr.Nlink == 0 && !in.Used(), data: in.Buffer.All(),
-			attr: in.Attr, set: in.Dirty.Set, truncSeq: in.TruncSeq, timeSeq: in.TimeSeq, unstored: unstored,
+			attr: in.Attr, set: in.Dirty.Mask(), truncSeq: in.TruncSeq, timeSeq: in.TimeSeq, unstored: unstored,
 			unlocked: !in.Locks.Empty()}
 		r.Data.Drop(in)
 	}
@@ -79,11 +79,12 @@ func (r *reclaim) reopen(o *op.Op, f *strandedFile) error {
 		open := &wire.Request{Op: wire.OpOpen, Flags: wire.ReqReclaim, Ino: in.Ino, Want: capstate.WantWrite,
 			Attr: wire.SetAttr{Size: f.attr.Size}}
 		err = r.ask(o, open, func() {
-			if in.Cap.Issued.Has(caps.FileWr|caps.FileBuffer) && !in.Cap.Revoking && in.TruncSeq == f.truncSeq {
+			if in.Cap.Issued().Has(caps.FileWr|caps.FileBuffer) && !in.Cap.Revoking() && in.TruncSeq == f.truncSeq {
 				r.rebuffer(f)
 			}
 		})
-		if in.Activate(); err != nil || !f.unstored {
+		in.Activate()
+		if err != nil || !f.unstored {
 			return err
 		}
 		o.Unlocked(func() { time.Sleep(pause) })
@@ -92,15 +93,12 @@ func (r *reclaim) reopen(o *op.Op, f *strandedFile) error {
 }
 
 func (r *reclaim) rebuffer(f *strandedFile) {
-	in, a := f.in, &f.in.Attr
+	in := f.in
 	for _, e := range f.data {
 		r.Data.Put(in, e.Data, e.Off)
 	}
 	f.data, f.unstored = nil, false
-	a.Size, a.Sparse = max(a.Size, f.attr.Size), a.Sparse || f.attr.Sparse
-	a.Mtime, a.Atime, in.TimeSeq = f.attr.Mtime, f.attr.Atime, max(in.TimeSeq, f.timeSeq)+1
-	in.Dirty.Set |= f.set | wire.SetSize
-	in.MarkDirty()
+	in.Reapply(f.attr, f.set, f.timeSeq)
 	r.Data.Flush(in)
 }
 
@@ -108,7 +106,8 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 func (r *reclaim) lose(f *strandedFile) {
 	in, losses := f.in, r.Data.Losses
 	if f.unlocked && !in.Locks.Empty() {
-		r.lostLocks, in.Errors.LocksLost = true, r.life
+		r.lostLocks = true
+		in.Errors.LoseLocks(r.life)
 		in.Locks.Clear(in.LockMirror())
 		for _, l := range f.asked {
 			r.Locks.UnlockOwner(in, l.Owner, l.Flock)

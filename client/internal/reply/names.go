@@ -22,12 +22,13 @@ func (a *Applier) Apply(o *op.Op, cl *request.Call, x Inodes) {
 	if x.Dir2 != nil {
 		a.Caps.ApplyStat(s, x.Dir2, m.Dir2)
 	}
-	if cl.Target = x.Target; x.Target != nil {
+	cl.Target = x.Target
+	if x.Target != nil {
 		a.applyTarget(cl)
 	}
 	switch in := cl.Target; {
 	case r.Op == wire.OpOpen && m.Errno == 0 && in != nil:
-		in.Cap.Reported |= r.Want
+		in.Cap.Requested(r.Want)
 	case dir == nil || dir.Removed():
 	case r.Op == wire.OpReaddir && m.Errno == 0:
 		a.learnListing(o, cl, dir)
@@ -39,10 +40,10 @@ func (a *Applier) Apply(o *op.Op, cl *request.Call, x Inodes) {
 	case r.Op != wire.OpLookup && dentry.NamesEntry(r.Op) && m.Errno == 0:
 		a.applyChange(cl, dir, cmp.Or(x.NewDir, dir))
 		if x.Dir == dir && m.Dir.Valid&wire.MaskFile != 0 {
-			dir.Fresh |= wire.MaskFile
+			dir.MarkFresh(wire.MaskFile)
 		}
 		if x.Dir2 != nil && m.Dir2.Valid&wire.MaskFile != 0 {
-			x.Dir2.Fresh |= wire.MaskFile
+			x.Dir2.MarkFresh(wire.MaskFile)
 		}
 	}
 }
@@ -50,9 +51,8 @@ func (a *Applier) Apply(o *op.Op, cl *request.Call, x Inodes) {
 func (a *Applier) applyTarget(cl *request.Call) {
 	in, st := cl.Target, cl.Reply.Target
 	if st == nil { // it belongs to another rank, which gives its attributes and caps
-		if a.Caps.HeardAt(in, a.Sessions.With(cl.Reply.Far.Rank)); in.Seen == 0 {
-			in.Attr.Mode |= cl.Reply.Far.Type
-		}
+		a.Caps.HeardAt(in, a.Sessions.With(cl.Reply.Far.Rank))
+		in.LearnType(cl.Reply.Far.Type)
 		in.Ref()
 		return
 	}
@@ -64,16 +64,18 @@ func (a *Applier) applyTarget(cl *request.Call) {
 		st.Valid |= cl.Req.Mask & wire.MaskFile
 	}
 	a.Caps.ApplyStat(cl.Session, in, st)
-	if in.Ref(); cl.Predates(in) {
-		in.Fresh &^= wire.MaskFile
+	in.Ref()
+	if cl.Predates(in) {
+		in.MarkStale(wire.MaskFile)
 	}
 }
 
 func (a *Applier) applyChange(cl *request.Call, dir, newDir *inode.Inode) {
 	switch r, m, in := cl.Req, cl.Reply, cl.Target; {
 	case r.Op == wire.OpUnlink || r.Op == wire.OpRmdir:
-		if a.changed(cl, dir, r.Name, 0, m.Lease); in != nil && r.Op == wire.OpRmdir {
-			in.Attr.Nlink = 0
+		a.changed(cl, dir, r.Name, 0, m.Lease)
+		if in != nil && r.Op == wire.OpRmdir {
+			in.DirRemoved()
 		}
 	case r.Op == wire.OpRename:
 		a.renamed(cl, dir, newDir)
@@ -81,7 +83,7 @@ func (a *Applier) applyChange(cl *request.Call, dir, newDir *inode.Inode) {
 		a.changed(cl, dir, r.Name, in.Ino, m.Lease)
 		dir.Dir.Timeouts.Rebind(r.Name, in.Ino)
 		if r.Op == wire.OpCreate && m.Far == nil {
-			in.Cap.Reported |= r.Want
+			in.Cap.Requested(r.Want)
 		}
 		if r.Op == wire.OpMkdir && in.HasFs() {
 			in.AsDir().Names.LearnAll(nil) // nobody else can have put a name there yet
@@ -110,7 +112,7 @@ func (a *Applier) learn(cl *request.Call, dir *inode.Inode, name string, ino wir
 func (a *Applier) changed(cl *request.Call, dir *inode.Inode, name string, ino wire.Ino, lease *wire.Lease) {
 	dir.AsDir().Names.Changed()
 	a.learn(cl, dir, name, ino, lease)
-	dir.Fresh &^= wire.MaskFile
+	dir.MarkStale(wire.MaskFile)
 }
 
 // renamed moves what is known of two names. The reply does not say what they lead to now, so both are
@@ -127,8 +129,8 @@ func (a *Applier) renamed(cl *request.Call, from, to *inode.Inode) {
 	}
 	source, knowsSource := from.Believes(r.Name)
 	target, knowsTarget := to.Believes(r.NewName)
-	known := r.RenameFlags&wire.RenameWhiteout == 0 && knowsSource && knowsTarget && source != 0 && from.At == to.At &&
-		!from.HasParts() && !to.HasParts()
+	oneRank := from.At == to.At && !from.HasParts() && !to.HasParts()
+	known := r.RenameFlags&wire.RenameWhiteout == 0 && knowsSource && knowsTarget && source != 0 && oneRank
 	if to.At != cl.Session || to.HasParts() {
 		a.Requests.Outdate(to)
 	}
@@ -142,7 +144,8 @@ func (a *Applier) renamed(cl *request.Call, from, to *inode.Inode) {
 		target = 0
 	}
 	a.changed(cl, from, r.Name, target, nil)
-	if a.changed(cl, to, r.NewName, source, cl.Reply.Lease); !known {
+	a.changed(cl, to, r.NewName, source, cl.Reply.Lease)
+	if !known {
 		from.Dir.Names.Doubt(r.Name)
 		to.Dir.Names.Doubt(r.NewName)
 	}
@@ -164,7 +167,7 @@ func (a *Applier) learnListing(o *op.Op, cl *request.Call, dir *inode.Inode) {
 		o.Unlock(mark)
 	}
 	if age := dir.Age(); cl.Predates(dir) {
-		dir.Fresh &^= wire.MaskFile
+		dir.MarkStale(wire.MaskFile)
 	} else if !cl.PredatesFs(dir) {
 		cl.Age = age
 	}

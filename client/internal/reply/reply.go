@@ -59,7 +59,8 @@ func (a *Applier) lock(o *op.Op, r *wire.Request, m *wire.Reply) (x Inodes) {
 // Answered takes a reply.
 func (a *Applier) Answered(o *op.Op, cl *request.Call, m *wire.Reply) {
 	defer o.Unlock(o.Mark())
-	if a.ran(o, cl, m.Errno); cl.Reply != nil {
+	a.ran(o, cl, m.Errno)
+	if cl.Reply != nil {
 		// Its caller has long returned, but the caps are new. They are the first of a replayed create.
 		for _, st := range [...]*wire.InodeStat{m.Dir, m.Target} {
 			if st != nil && st.Cap != nil {
@@ -81,13 +82,14 @@ func (a *Applier) Complete(o *op.Op, cl *request.Call, m *wire.Reply) {
 		a.answerAsRemoved(cl.Req, m)
 	}
 	x := a.lock(o, cl.Req, m)
-	if cl.Reply = m; m.Delegation != nil && x.Target != nil {
+	cl.Reply = m
+	if m.Delegation != nil && x.Target != nil {
 		a.Delegated(cl.Session, x.Target, m)
 	}
 	a.Apply(o, cl, x)
 	a.saveOutcome(cl)
 	if cl.Target != nil && m.Early && session.MakesFile(cl.Req.Op) {
-		cl.Target.Changes.Creation = &cl.Call
+		cl.Target.Changes.BeginCreation(&cl.Call)
 	}
 	if cl.OnReply != nil {
 		cl.OnReply(x.Named)
@@ -122,7 +124,7 @@ func (a *Applier) saveOutcome(cl *request.Call) {
 func (a *Applier) answerAsRemoved(r *wire.Request, m *wire.Reply) {
 	// Besides a surrendered cap, that of a directory ends with a migration, even if it is open.
 	purged := func(in *inode.Inode) bool {
-		return in != nil && (in.Cap.ID == 0 && in.Cap.Surrendered || in.IsDir() && in.Kernel.Lookups > 0)
+		return in != nil && (in.Cap.ID() == 0 && in.Cap.Surrendered() || in.IsDir() && in.Kernel.Lookups() > 0)
 	}
 	switch in := a.Inodes.Get(r.Ino); {
 	case !purged(in):
@@ -154,23 +156,25 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 		if errno != 0 { // the cache shows a change that has not happened
 			in.Fail(syscall.EIO)
 			a.Caps.Void(in, false)
-			if in.Fresh &= wire.MaskFile; in.IsDir() {
-				in.Fresh = 0
+			in.MarkStale(^wire.MaskFile)
+			if in.IsDir() {
+				in.MarkStale(wire.MaskFile)
 			}
 		}
-		if in.Changes.AsyncTruncate && cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0 {
-			in.Changes.AsyncTruncate = false
-			if in.Use.ParkedReads+in.Use.ParkedWrites > 0 { // a grant for them may have been ignored
+		truncates := cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0
+		if truncates && in.Changes.EndAsyncTruncate() {
+			if in.Use.ParkedReads()+in.Use.ParkedWrites() > 0 { // a grant for them may have been ignored
 				a.Caps.Update(in)
 			}
 		}
-		if in.Changes.Async--; in.Changes.Async == 0 {
+		if in.Changes.EndAsync() {
 			in.Changed.Wake()
 		}
 		in.Unref()
 		o.Unlock(mark)
 	}
-	if cl.Awaits = [4]*inode.Inode{}; errno != 0 {
+	cl.Awaits = [4]*inode.Inode{}
+	if errno != 0 {
 		a.Env.Log.Error().Stringer("op", cl.Req.Op).Stringer("ino", cl.Req.Ino).Str("name", cl.Req.Name).
 			Err(syscall.Errno(errno)).Msg("the rank refused a change that was reported as done")
 	}
@@ -178,27 +182,33 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 
 // Settled notes that a request is durable, has failed, or belongs to an evicted session.
 func (a *Applier) Settled(o *op.Op, cl *request.Call, errno uint32) {
-	if a.ran(o, cl, errno); session.MakesFile(cl.Req.Op) {
+	a.ran(o, cl, errno)
+	if session.MakesFile(cl.Req.Op) {
 		a.Inodes.Visit(o, cl.Req.GivenIno, func(in *inode.Inode) {
-			if in.Changes.Creation == &cl.Call {
-				in.Changes.Creation = nil
+			if in.Changes.EndCreation(&cl.Call) {
 				a.Created(in)
 				in.Changed.Wake()
 			}
 		})
 	}
-	a.countReplay(o, cl, false, -1)
+	a.countReplay(o, cl, false)
 }
 
 // Replayed notes that a request was sent to the rank's next holder.
-func (a *Applier) Replayed(o *op.Op, cl *request.Call) { a.countReplay(o, cl, true, +1) }
+func (a *Applier) Replayed(o *op.Op, cl *request.Call) { a.countReplay(o, cl, true) }
 
-func (a *Applier) countReplay(o *op.Op, cl *request.Call, replay bool, n int) {
+func (a *Applier) countReplay(o *op.Op, cl *request.Call, replay bool) {
 	if cl.Replay == replay {
 		return
 	}
 	cl.Replay = replay
 	for _, ino := range [...]wire.Ino{cl.Req.Ino, cl.Req.NewDir, cl.Req.Other, cl.Req.GivenIno} {
-		a.Inodes.Visit(o, ino, func(in *inode.Inode) { in.Changes.Replays = max(0, in.Changes.Replays+n) })
+		a.Inodes.Visit(o, ino, func(in *inode.Inode) {
+			if replay {
+				in.Changes.BeginReplay()
+			} else {
+				in.Changes.EndReplay()
+			}
+		})
 	}
 }

@@ -30,7 +30,7 @@ func (s *Sender) Fetch(o *op.Op, in *inode.Inode, mask wire.AttrMask) error {
 // A group may be missing from the reply. Either a grant has made this client its only user meanwhile,
 // and the cached value is true, or its lock has moved on, and the request is repeated.
 func (s *Sender) FetchFor(o *op.Op, in *inode.Inode, mask wire.AttrMask, statOnly bool) error {
-	statOnly = statOnly && (s.PagesWait || in.Use.Opens.Read == 0)
+	statOnly = statOnly && (s.PagesWait || in.Use.Opens().Read == 0)
 	for try := 0; ; try++ {
 		m, err := s.Ask(o, &wire.Request{Op: wire.OpGetattr, Ino: in.Ino, Mask: mask, StatOnly: statOnly})
 		if err != nil {
@@ -43,10 +43,10 @@ func (s *Sender) FetchFor(o *op.Op, in *inode.Inode, mask wire.AttrMask, statOnl
 		switch c := &in.Cap; {
 		case missing == 0 || in.Knows(missing):
 			return nil
-		case missing == wire.MaskFile && c.Revoking && in.Usable() && c.Implemented&(caps.FileExcl|caps.FileShared) != 0:
+		case missing == wire.MaskFile && c.Revoking() && in.Usable() && c.Implemented()&(caps.FileExcl|caps.FileShared) != 0:
 			return nil // the cap is not given up yet, so nobody else has changed them
 		case try == 200:
-			s.Env.Log.Error().Stringer("ino", in.Ino).Uint8("groups", uint8(missing)).Stringer("caps", c.Issued).
+			s.Env.Log.Error().Stringer("ino", in.Ino).Uint8("groups", uint8(missing)).Stringer("caps", c.Issued()).
 				Msg("the rank does not show attributes that it was asked for")
 			return syscall.EIO
 		}

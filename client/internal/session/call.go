@@ -107,8 +107,9 @@ func (f *inFlight) oldest() wire.Tid {
 	return f.lastTid + 1
 }
 
-func (f *inFlight) keep(e *Entry) wire.Tid {
-	if f.lastTid++; e.unsafe() {
+func (f *inFlight) track(e *Entry) wire.Tid {
+	f.lastTid++
+	if e.unsafe() {
 		f.turns++
 	}
 	e.Tid, e.turn, f.kept = f.lastTid, f.turns, append(f.kept, e)
@@ -127,7 +128,8 @@ func (s *Session) drop(entries ...*Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range entries {
-		if e.dropped = true; e.Call != nil && e.Call.Async {
+		e.dropped = true
+		if e.Call != nil && e.Call.Async {
 			s.async--
 		}
 	}
@@ -162,7 +164,7 @@ func (s *Session) Start(cl *Call) {
 	for i := range r.Release {
 		if u := &r.Release[i]; u.Dirty != 0 && u.FlushTid == 0 {
 			e := &Entry{Flush: new(*u)}
-			u.FlushTid = s.keep(e)
+			u.FlushTid = s.track(e)
 			e.Flush.FlushTid = e.Tid
 		}
 		r.Release[i].Oldest = s.oldest()
@@ -175,7 +177,7 @@ func (s *Session) Start(cl *Call) {
 func (s *Session) start(cl *Call) {
 	r, stage, urgent := cl.Req, mountstate.Sent, !cl.Async
 	if r.Op.Mutates() {
-		r.Tid = s.keep(&Entry{Call: cl, Early: cl.Async})
+		r.Tid = s.track(&Entry{Call: cl, Early: cl.Async})
 	} else {
 		s.readTid++
 		r.Tid, stage = s.readTid|wire.ReadTid, mountstate.Locking
@@ -186,14 +188,16 @@ func (s *Session) start(cl *Call) {
 		p.Rank, p.Tid = s.Rank, r.Tid
 		p.Stage = stage
 	}
-	if r.Oldest = s.oldest(); cl.Async {
+	r.Oldest = s.oldest()
+	if cl.Async {
 		s.async++
 		urgent = s.lingering.Add(1) >= asyncBatch
 		s.flushSoon()
 	}
 	if s.IsOpen() {
 		s.enqueueReleases(urgent) // a release must not follow a request that earns the cap anew
-		if s.enqueueRequest(r, urgent); cl.Cancelled {
+		s.enqueueRequest(r, urgent)
+		if cl.Cancelled {
 			s.enqueue(0, &wire.LockCancel{Tid: r.Tid, Ino: r.Ino, Lock: r.Lock}, true)
 		}
 	}
@@ -205,13 +209,15 @@ func (s *Session) SendUpdate(u *wire.CapUpdate, urgent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if u.Dirty != 0 {
-		u.FlushTid = s.keep(&Entry{Flush: u, unsent: !s.IsOpen()})
+		u.FlushTid = s.track(&Entry{Flush: u, unsent: !s.IsOpen()})
 		u = new(*u)
 	}
-	if u.Oldest = s.oldest(); !s.IsOpen() {
+	u.Oldest = s.oldest()
+	if !s.IsOpen() {
 		return
 	}
-	if s.enqueue(0, u, urgent); !urgent {
+	s.enqueue(0, u, urgent)
+	if !urgent {
 		s.flushSoon()
 	}
 	if u.Inline != nil {

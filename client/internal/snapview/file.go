@@ -22,7 +22,7 @@ type Handle struct {
 
 // NewHandle returns one that has not looked at its inode yet.
 func (v *View) NewHandle(ino wire.Ino) *Handle {
-	return &Handle{Handle: inode.Handle{Inode: v.Inodes.Immutable(ino), Life: v.Sessions.Life, Read: true, Keep: true}}
+	return &Handle{Handle: inode.Handle{Inode: v.Inodes.Immutable(ino), Life: v.Sessions.Life, Read: true, KeepsPages: true}}
 }
 
 // Open opens for reading.
@@ -30,7 +30,8 @@ func (v *View) Open(o *op.Op, ino wire.Ino, flags uint32) (h *Handle, err error)
 	if flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != 0 {
 		return nil, syscall.EROFS
 	}
-	if h = v.NewHandle(ino); IsSnapDir(ino) {
+	h = v.NewHandle(ino)
+	if IsSnapDir(ino) {
 		h.Inode.Locate(Live(ino), wire.SnapDirName)
 	} else {
 		_, err = v.attach(o, h)
@@ -54,11 +55,12 @@ func (v *View) attach(o *op.Op, h *Handle) (*node, error) {
 		return nil, cmp.Or(err, error(syscall.EACCES))
 	}
 	if st := n.stat(); h.node.CompareAndSwap(nil, n) {
-		in.Attr, in.Layout, in.Inline = st.Attr, st.FileLayout(), inode.Inline{Is: len(st.InlineData) > 0, Data: st.InlineData}
-		in.Locate(n.parent, n.name)
+		var version uint64
 		if n.id == number(n.snap.id, st.Ino) { // the disk cache relies on the two to name one file for ever
-			in.Version = uint64(n.snap.id)
+			version = uint64(n.snap.id)
 		}
+		in.Describe(st, version)
+		in.Locate(n.parent, n.name)
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		if n.opens++; n.opens == 1 && in.IsFile() {
@@ -71,10 +73,9 @@ func (v *View) attach(o *op.Op, h *Handle) (*node, error) {
 // Release closes a handle.
 func (v *View) Release(o *op.Op, h *Handle) {
 	h.Inode.Lock(o)
-	h.Inode.Use.Opens.Read = 0
-	if v.Files.DropCached(h.Inode); h.Saved != nil {
-		v.Env.State.Files.Remove(h.Saved)
-	}
+	h.Inode.Use.CloseAll()
+	v.Files.DropCached(h.Inode)
+	h.Close()
 	if n := h.node.Swap(nil); n != nil {
 		v.mu.Lock()
 		if n.opens--; n.opens == 0 {
@@ -134,7 +135,7 @@ func (v *View) Clone(o *op.Op, from wire.Ino, to *inode.Inode) (bool, error) {
 			return false, err
 		}
 	}
-	if c := &to.Cap; c.ID != 0 && !c.Revoking && to.At.IsOpen() && !o.Thread && !to.Use.Opens.Any() && !to.Unflushed() {
+	if c := &to.Cap; c.ID() != 0 && !c.Revoking() && to.At.IsOpen() && !o.Thread && !to.Use.Opens().Any() && !to.Unflushed() {
 		v.Files.Caps.GiveUp(to, caps.FileMask) // which saves a revoke
 		r.Release = []wire.CapUpdate{*v.Files.Caps.NewUpdate(to)}
 	}

@@ -117,7 +117,7 @@ func (m *Mount) Freeze(ctx context.Context, exit func() error) error {
 
 func (m *Mount) flushed() bool {
 	for in := range m.Inodes.All {
-		if in.Unflushed() || in.Use.Writes > 0 || in.Dirty.Flushes > 0 || in.Changes.EarlyTruncate {
+		if in.Unflushed() || in.Use.Writes() > 0 || in.Dirty.Flushes() > 0 || in.Changes.EarlyTruncate() {
 			return false
 		}
 	}
@@ -131,7 +131,8 @@ func (m *Mount) saveBases(in *inode.Inode) {
 	if r == nil || !r.Mapped {
 		return
 	}
-	if r.HasBases = false; r.Current && in.Cap.Pending.Has(caps.FileBuffer) {
+	r.HasBases = false
+	if r.Current && in.Cap.Pending().Has(caps.FileBuffer) {
 		return
 	}
 	for off, data := range in.Mapping.Bases.All {

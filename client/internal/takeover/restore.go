@@ -2,7 +2,6 @@ package takeover
 
 import (
 	"errors"
-	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -23,19 +22,7 @@ func (r *Resumption) restoreInodes() {
 			r.state.Inodes.Remove(saved)
 			continue
 		}
-		in := r.Inodes.Ensure(saved.Ino)
-		in.Locate(saved.Parent, "")
-		in.Saved, in.Quota.Realm, in.Cap.Surrendered = saved, saved.Realm, true
-		in.Attr = wire.Attr{Size: saved.Size, Mode: saved.Mode, UID: saved.UID, GID: saved.GID, Nlink: saved.Nlink}
-		// Striping comes with the caps, without which no object is addressed.
-		in.Layout, in.TruncSeq = wire.PlainLayout(saved.Pool, saved.ObjectSize), saved.TruncSeq
-		in.Errors = inode.Errors{Seq: saved.Errors, Last: op.ErrLost, Reported: saved.ErrorReported, LocksLost: saved.LocksLost}
-		if saved.Errno != 0 {
-			in.Errors.Last = syscall.Errno(saved.Errno)
-		}
-		in.Kernel = inode.Kernel{Lookups: saved.Lookups, Known: saved.Cached || saved.Mapped, Pages: saved.Cached,
-			OldPages: saved.Cached, MaxSize: saved.Size, Behind: true}
-		in.Kernel.Auth.Change(true) // it is not saved
+		r.Inodes.Ensure(saved.Ino).Restore(saved)
 		r.Sessions.Life = max(r.Sessions.Life, saved.LocksLost)
 	}
 	r.Inodes.Root = r.Inodes.Ensure(r.state.LiveRoot())
@@ -52,12 +39,14 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 		}
 		in := r.Inodes.Ensure(saved.Ino)
 		h := r.Files.NewHandle(in, fileio.Mode{Read: saved.Read, Write: saved.Write, Append: saved.Append})
-		h.Saved, h.Life, h.ErrorsSeen, h.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
+		h.Restore(saved)
 		in.Locate(in.Location().Parent, saved.Name.String())
-		in.Kernel.Known, in.Kernel.Size.Unknown, in.Cap.Surrendered = true, true, in.IsDir()
-		in.Use.LastRead, in.Use.LastWrite = 0, 0 // it wants no caps before its next use
-		if handles[saved.Handle] = h; in.Mapping != nil && in.Saved.Mapped {
-			in.Mapping.Fills = 1
+		in.Kernel.RestoreOpen()
+		in.Cap.Inherit(!in.IsDir())
+		in.Use.Rest()
+		handles[saved.Handle] = h
+		if in.Mapping != nil && in.Saved.Mapped {
+			in.Mapping.RestorePages()
 		}
 	}
 	return handles
@@ -79,7 +68,7 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 	}
 	for _, ino := range r.open {
 		if in := r.Inodes.Get(ino); r.lacksBases(in) {
-			in.Mapping.Baseless = in.Mapping.Fills
+			in.Mapping.RestoreWithoutBases()
 		}
 	}
 	unflushed := map[*inode.Inode]uint64{}
@@ -89,8 +78,9 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 		}
 		for _, ino := range r.of(s).reply.Kept {
 			in := r.Inodes.Get(ino)
-			in.Kernel.OldPages = in.Mapping.Bases.Clock() > 0 // only pages that came with bases can be stale
-			if in.Mapping.NoteBaseless(); in.Saved.Dirty {
+			in.Kernel.PagesKept(in.Mapping.Bases.Clock() > 0)
+			in.Mapping.NoteBaseless()
+			if in.Saved.Dirty {
 				unflushed[in] = in.Attr.Size
 			}
 		}

@@ -58,36 +58,36 @@ type Trimmer struct {
 // Unused lets go of an inode at once if its last name is gone, so that the rank can purge it.
 // Otherwise newer ones push it out.
 func (t *Trimmer) Unused(in *inode.Inode) {
-	if in.Kernel.Lookups > 0 {
-		if in.Cap.ID != 0 {
+	if in.Kernel.Lookups() > 0 {
+		if in.Cap.ID() != 0 {
 			t.known.Touch(in)
 		}
 		if mayBeDeleted(in) {
 			t.checkSoon(in)
 		}
-		if in.MaybeUnlinked && !in.IsDir() {
-			in.MaybeUnlinked = false
+		if !in.IsDir() && in.TakeLinkDoubt() {
 			t.Kernel.Prune(in.Ino)
 		}
 		return
 	}
 	t.known.Remove(in)
 	switch deleted := in.Seen&wire.MaskLink != 0 && in.Attr.Nlink == 0; {
-	case deleted && !in.Cap.Revoking && !t.Data.Discard(in), in.Unsettled():
-	case deleted || in.Cap.ID == 0:
+	case deleted && !in.Cap.Revoking() && !t.Data.Discard(in), in.Unsettled():
+	case deleted || in.Cap.ID() == 0:
 		t.Drop(in)
-	case in.Unwanted, !in.IsDir() && !in.Cap.Implemented.Has(caps.LinkShared): // others may have unlinked it
+	case in.Unwanted, !in.IsDir() && !in.Cap.Implemented().Has(caps.LinkShared): // others may have unlinked it
 		t.Drop(in)
 		in.At.FlushSoon()
 	default:
-		for t.Idle.Push(in); t.Idle.Len() > t.MaxIdle && t.Idle.Evict(t.Drop); {
+		t.Idle.Push(in)
+		for t.Idle.Len() > t.MaxIdle && t.Idle.Evict(t.Drop) {
 		}
 	}
 }
 
 // Capped lists an inode that the kernel knows for recalls.
 func (t *Trimmer) Capped(in *inode.Inode) {
-	if !in.Referenced() && in.Kernel.Lookups > 0 && !t.known.Has(in) {
+	if !in.Referenced() && in.Kernel.Lookups() > 0 && !t.known.Has(in) {
 		t.known.Push(in)
 	}
 }
@@ -97,7 +97,7 @@ func (t *Trimmer) Drop(in *inode.Inode) {
 	t.beforeRelease(in)
 	t.Inline.Drop(in)
 	t.Prefetch.Drop(in)
-	if in.Cap.ID != 0 {
+	if in.Cap.ID() != 0 {
 		if t.Caps.Release(in) >= 64 {
 			in.At.SendReleases()
 		} else if in.Attr.Nlink == 0 {
@@ -108,17 +108,18 @@ func (t *Trimmer) Drop(in *inode.Inode) {
 }
 
 func (t *Trimmer) beforeRelease(in *inode.Inode) {
-	if t.Atimes.BeforeRelease(in); t.Releasing != nil {
+	t.Atimes.BeforeRelease(in)
+	if t.Releasing != nil {
 		t.Releasing(in)
 	}
 }
 
 // Forget takes back n references of the kernel.
 func (t *Trimmer) Forget(in *inode.Inode, n uint64) {
-	k := &in.Kernel
-	k.Lookups -= min(n, k.Lookups)
-	if in.Save(); k.Lookups == 0 {
-		k.Known, k.AttrsUntil, k.Pages, k.OldPages, k.ShownBy = false, 0, false, false, nil
+	last := in.Kernel.Unref(n)
+	in.Save()
+	if last {
+		in.Kernel.Forgotten()
 		in.Reconsider()
 	}
 }
@@ -138,7 +139,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 	for in := range t.Idle.All {
 		if excess <= 0 {
 			return
-		} else if in.Cap.ID != 0 && in.At == s {
+		} else if in.Cap.ID() != 0 && in.At == s {
 			t.Drop(in)
 			excess--
 		}
@@ -151,7 +152,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 		// A kernel that prunes keeps a file only while it is in use, by O_PATH for example, and then the
 		// cap must keep its data. It keeps a directory for any cached name below it.
 		switch {
-		case in.Cap.ID == 0 || in.Referenced():
+		case in.Cap.ID() == 0 || in.Referenced():
 			t.known.Remove(in) // until it is unused again
 		case in.At != s:
 		case t.Kernel.Prunes() && !in.IsDir():
@@ -171,7 +172,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 // was used in a way that the rank has yet to learn of.
 func (t *Trimmer) releaseUnused(s *session.Session, u *wire.Unused) {
 	switch in := t.Inodes.Get(u.Ino); {
-	case in == nil || in.At != s || in.IsDir() || !u.Holds(&in.Attr):
+	case in == nil || in.At != s || in.IsDir() || !u.Holds(new(in.Attr)):
 	case t.Idle.Has(in):
 		t.Drop(in)
 	case t.surrender(in) && t.Kernel.Prunes():
@@ -192,7 +193,7 @@ func (t *Trimmer) vacate(s *session.Session, inos []wire.Ino) {
 	var known []wire.Ino
 	for _, ino := range inos {
 		switch in := t.Inodes.Get(ino); {
-		case in == nil || in.At != s || in.Cap.ID == 0 || inUse(in):
+		case in == nil || in.At != s || in.Cap.ID() == 0 || inUse(in):
 		case t.Idle.Has(in):
 			t.Drop(in)
 		case t.Kernel.Prunes() && !in.IsDir(): // as in OnRecall
@@ -209,14 +210,16 @@ func (t *Trimmer) vacate(s *session.Session, inos []wire.Ino) {
 // revoke of every bit, so the kernel's attributes and names expire before the release is sent. The
 // inode stays, and its next use asks the rank by number.
 func (t *Trimmer) surrender(in *inode.Inode) bool {
-	if in.Cap.ID == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
+	if in.Cap.ID() == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays() > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
 		return false
 	}
 	t.beforeRelease(in)
 	t.known.Remove(in)
 	t.Idle.Remove(in)
-	in.Cap.Pending, in.Cap.Surrendered, in.Dirty.Unplaced = 0, true, false
-	if t.Caps.Revoke(in); in.Dir != nil {
+	in.Cap.Surrender()
+	in.Dirty.Placed()
+	t.Caps.Revoke(in)
+	if in.Dir != nil {
 		in.Dir.Names.DropUncovered(t.Inodes.Env.Now())
 	}
 	return true
@@ -225,7 +228,7 @@ func (t *Trimmer) surrender(in *inode.Inode) bool {
 // mayBeDeleted reports whether the cap may be all that keeps a file's space from being freed. Without
 // Ls no revoke announces its last unlink.
 func mayBeDeleted(in *inode.Inode) bool {
-	return !in.IsDir() && in.Cap.ID != 0 && (!in.Cap.Implemented.Has(caps.LinkShared) || in.Attr.Nlink == 0)
+	return !in.IsDir() && in.Cap.ID() != 0 && (!in.Cap.Implemented().Has(caps.LinkShared) || in.Attr.Nlink == 0)
 }
 
 // LinksChanged follows the revoke of Ls on a file that the kernel knows and nobody has open.
@@ -257,13 +260,14 @@ func (t *Trimmer) checkSuspects() {
 			t.Inodes.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Msg("read the link count of a file that may be deleted")
 		}
 	}
-	if t.checking.Store(false); t.Suspects.Len() > 0 {
+	t.checking.Store(false)
+	if t.Suspects.Len() > 0 {
 		t.schedule()
 	}
 }
 
 func (t *Trimmer) checkLinks(o *op.Op, in *inode.Inode) error {
-	if in.Referenced() || in.Kernel.Lookups == 0 || !mayBeDeleted(in) || t.Inodes.Sessions.Closing {
+	if in.Referenced() || in.Kernel.Lookups() == 0 || !mayBeDeleted(in) || t.Inodes.Sessions.Closing {
 		return nil
 	}
 	if err := t.Requests.Refresh(o, in, wire.MaskLink); err != nil {

@@ -19,7 +19,7 @@ import (
 
 // Room is what a write needs before it is accepted: memory within dirty_max, and space that the OSDs
 // have granted. A write without a grant is not buffered, so that the OSD's answer reaches the caller.
-// A Room is used at once, by Accept, WriteThrough or Hold, or else it is given to Cancel.
+// A Room is used at once, by Accept, WriteThrough or Charge, or else it is given to Cancel.
 type Room struct {
 	Granted bool
 	need    buffer.Need
@@ -39,7 +39,8 @@ func (w *Writer) Admit(o *op.Op, in *inode.Inode, r extent.Range) (room Room, ok
 			w.Flush(in)
 			return room, false, o.Wait(why, freed)
 		}
-		if room.need.Memory += int64(memory); id.Name == "" {
+		room.need.Memory += int64(memory)
+		if id.Name == "" {
 			id = in.Object(s.Index)
 		}
 		objects = append(objects, id)
@@ -92,11 +93,12 @@ func (w *Writer) Accept(in *inode.Inode, data []byte, off uint64, room Room) {
 // MustPrecede reports whether a write of r that is not buffered has to wait: for the file's creation,
 // or for older buffered data, which would overwrite it.
 func MustPrecede(in *inode.Inode, r extent.Range) bool {
-	return in.Changes.Creation != nil || in.Buffer.Holds(r)
+	return in.Changes.Creating() || in.Buffer.Holds(r)
 }
 
-// Hold charges a span that the caller writes itself, until it calls release.
-func (w *Writer) Hold(in *inode.Inode, s objio.Span) (release func()) {
+// Charge reserves memory and space for a span that the caller writes itself, until it calls
+// release.
+func (w *Writer) Charge(in *inode.Inode, s objio.Span) (release func()) {
 	var claim objecter.Claim
 	store, memory := w.Store.Granter, int64(s.Len())+buffer.ObjectOverhead
 	store.Charge(&claim, in.Object(s.Index), s.Space())
@@ -130,17 +132,18 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 	spans, pool := slices.Collect(objio.Spans(in.Layout, r)), in.Layout.Pool
 	releases, batch := make([]func(), len(spans)), objio.NewBatch(len(spans))
 	for i, s := range spans {
-		releases[i] = w.Hold(in, s)
+		releases[i] = w.Charge(in, s)
 	}
 	w.Cancel(room)
 	w.Through.Add(1)
-	in.Inline.Max = 0
+	in.Inline.Forbid()
 	o.Blocked(op.ForObjects.On(in.Ino), func() {
 		for i, s := range spans {
 			obj := wire.DataObject(pool, in.Ino, s.Index)
 			part, recycle := copyOf(s.Of(data))
 			submit(obj, []wire.ObjOp{objio.Write(s.Off, part)}, barrier, completion(in, obj, func(_ *op.Op, err error) {
-				if releases[i](); err == nil {
+				releases[i]()
+				if err == nil {
 					recycle()
 					w.outdate(in, extent.At(off+s.At, len(part)))
 				}
@@ -149,14 +152,15 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 		}
 		err = batch.Sleep(o)
 	})
-	switch w.Sessions.CheckFence(o, life, err); {
+	w.Sessions.CheckFence(o, life, err)
+	switch {
 	case life != w.Sessions.Life:
 		return op.ErrLost // the new instance has no right to say what the old one wrote
 	case err == nil:
 		w.full.Store(false)
 	case errors.Is(err, op.ErrInterrupted):
 		w.Outlive(in, batch, func() {
-			if in.Cap.Implemented.Has(caps.FileWr) {
+			if in.Cap.Implemented().Has(caps.FileWr) {
 				in.Wrote(r)
 			}
 		})
@@ -168,7 +172,7 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 // they could overwrite what other hosts write. It then calls done, if they have succeeded.
 func (w *Writer) Outlive(in *inode.Inode, b *objio.Batch, done func()) {
 	life := w.Sessions.Life
-	in.Use.Writes++
+	in.Use.BeginWrite()
 	in.Go("", func(o *op.Op) {
 		if o.Await(b.Done) && life == w.Sessions.Life && !b.Failed() {
 			done()

@@ -21,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inline"
+	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/loss"
@@ -82,9 +83,7 @@ func (w *Writer) Put(in *inode.Inode, data []byte, off uint64) {
 	}
 	w.outdate(in, extent.At(off, len(data)))
 	in.Buffer.Put(data, off, func(ob *buffer.Object) { w.launch(in, ob) })
-	if in.Buffer.Since == 0 && in.Buffer.Unsent() {
-		in.Buffer.Since = w.Env.Now()
-	}
+	in.Buffer.Age(w.Env.Now)
 }
 
 // outdate tells the caches of a write.
@@ -96,7 +95,7 @@ func (w *Writer) outdate(in *inode.Inode, r extent.Range) {
 // Flush begins to send what is buffered of a file now.
 func (w *Writer) Flush(in *inode.Inode) {
 	if b := in.Buffer; b != nil && !w.FlushInline(in, false) {
-		b.Goal, b.Since = w.Budget.Seq(), 0
+		b.BeginFlush()
 		w.launchAll(in)
 	}
 }
@@ -114,8 +113,7 @@ func (w *Writer) Created(in *inode.Inode) {
 		return
 	}
 	for _, ob := range in.Buffer.Objects {
-		if ob.HeldBack {
-			ob.HeldBack = false
+		if ob.LetGo() {
 			w.launch(in, ob)
 		}
 	}
@@ -130,11 +128,12 @@ func (w *Writer) launchAll(in *inode.Inode) {
 func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
 	switch {
 	case !ob.Ready():
-	case in.Changes.Creation != nil:
-		ob.HeldBack = true
+	case in.Changes.Creating():
+		ob.HoldBack()
 		in.At.HurryJournal()
 	default:
-		in.Dirty.Beyond, in.Inline.Max = true, 0
+		in.Dirty.DataLaunched()
+		in.Inline.Forbid()
 		w.Flights.Add(1)
 		w.queue(&w.outbox, &flight{Flight: in.Buffer.Launch(ob), in: in, life: w.Sessions.Life, barrier: w.Store.Barrier()})
 	}
@@ -191,20 +190,25 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 	if !dropped && err == syscall.ENOSPC && w.keepRefused(f) {
 		return
 	}
-	if f.Release(); dropped {
+	f.Release()
+	if dropped {
 		return
 	}
 	n, again := in.Buffer.Land(f.Flight)
 	if err == nil {
 		w.StoredAt.Store(w.Env.Now())
-		in.Cap.Progressed = true
-	} else if w.Losses.Writes(in, in.Path(), uint64(n), err); err == syscall.ENOSPC {
-		w.full.Store(true)
+		in.Cap.NoteProgress()
+	} else {
+		w.Losses.Writes(in, in.Path(), uint64(n), err)
+		if err == syscall.ENOSPC {
+			w.full.Store(true)
+		}
 	}
 	if again != nil {
 		w.launch(in, again)
 	}
-	if in.Changed.Wake(); len(in.Buffer.Objects) == 0 {
+	in.Changed.Wake()
+	if len(in.Buffer.Objects) == 0 {
 		w.emptied(in)
 	}
 }
@@ -234,40 +238,38 @@ func (w *Writer) emptied(in *inode.Inode) {
 	in.Buffer = nil
 	w.Files.Remove(in)
 	in.Save()
-	switch in.Reconsider(); {
-	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes > 0:
-	case !in.At.IsOpen() || in.Cap.Revoking || in.Cap.ID == 0:
-	case in.Use.Opens.Write == 0:
+	in.Reconsider()
+	switch {
+	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes() > 0:
+	case !in.At.IsOpen() || in.Cap.Revoking() || in.Cap.ID() == 0:
+	case in.Use.Opens().Write == 0:
 		w.Caps.EndWriting(in)
-	case in.Use.Turn.Short && !in.HasLateTime() && in.Use.Writes+in.Use.ParkedWrites+in.Changes.Truncations == 0:
+	case in.Use.Turn.Short() && !in.HasLateTime() && !in.ChangingData():
 		// Giving up the caps unasked saves the next appender the rest of the quantum.
-		in.Use.Turn.Short, in.Cap.Pending = false, in.Cap.Pending&^caps.FileMask
+		in.Use.Turn.End()
+		in.Cap.Relinquish(caps.FileMask)
 		w.Caps.Revoke(in)
-	case in.Dirty.Is && w.Env.Now()-in.Dirty.Since >= w.Caps.DirtyExpire/2:
+	case in.Dirty.Unsent() && w.Env.Now()-in.Dirty.Since() >= w.Caps.DirtyExpire/2:
 		in.At.SendUpdate(w.Caps.NewUpdate(in), false)
 	}
 }
 
 // FlushInline sends a small file's data to the rank with its size, and gives up writing (I1). It
-// reports whether it could. A mapping writes back without Fw, so files that may have one stay out.
+// reports whether it could.
 func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
-	u, a, d := &in.Use, &in.Attr, &in.Dirty
-	switch {
-	case in.Buffer == nil || a.Size > uint64(in.Inline.Max) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
-		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending.Has(caps.FileCache) || !in.At.IsOpen(),
-		u.Opens.Write > 0 && !syncing || u.Opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
-		u.Writes+u.ParkedWrites+in.Changes.Truncations > 0 || !d.Is || d.Set&wire.SetSize == 0 || d.NoCap:
+	if in.Buffer == nil || w.Env.Wrong != 0 || !inlineCandidate(in, syncing).GoesInline() {
 		return false
 	}
-	parts, all := in.Buffer.Parts(extent.Between(0, a.Size))
+	parts, all := in.Buffer.Parts(extent.Between(0, in.Attr.Size))
 	if !all {
 		return false
 	}
-	data := make([]byte, a.Size)
+	data := make([]byte, in.Attr.Size)
 	parts.CopyTo(data)
 	in.Buffer.Drop()
 	defer w.dropped(in) // last: a rename that finds no buffered file must follow the update
-	in.Buffer, in.Inline = nil, inode.Inline{Is: true, Sending: true}
+	in.Buffer = nil
+	in.Inline.BeginSend()
 	w.Caps.GiveUp(in, capstate.WriteBits)
 	update := w.Caps.NewUpdate(in)
 	update.Inline = data
@@ -275,6 +277,24 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	w.Inline.Put(in, data)
 	in.Save()
 	return true
+}
+
+func inlineCandidate(in *inode.Inode, syncing bool) inlinestate.Candidate {
+	opens := in.Use.Opens()
+	return inlinestate.Candidate{
+		Size:    in.Attr.Size,
+		Limit:   in.Inline.Limit(),
+		Sparse:  in.Attr.Sparse,
+		Deleted: in.Attr.Nlink == 0,
+
+		HasCaps:       in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) && in.Cap.Pending().Has(caps.FileCache) && in.At.IsOpen(),
+		SizeFlushable: in.Dirty.Flushable() && in.Dirty.HasSize(),
+
+		OpenForWriting: opens.Write > 0,
+		Syncing:        syncing,
+		MayBeMapped:    opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
+		Changing:       in.ChangingData(),
+	}
 }
 
 // Drop forgets what is buffered of a file, flights included, and returns how much that was.
@@ -286,9 +306,9 @@ func (w *Writer) Drop(in *inode.Inode) (bytes int64) {
 	return bytes
 }
 
-// Cut drops the data beyond size of a file that is OnlyBuffered.
-func (w *Writer) Cut(in *inode.Inode, size uint64) {
-	all, since := in.Buffer.All(), in.Buffer.Since
+// Truncate drops the data beyond size of a file that is OnlyBuffered.
+func (w *Writer) Truncate(in *inode.Inode, size uint64) {
+	all, since := in.Buffer.All(), in.Buffer.Since()
 	w.Drop(in)
 	for _, e := range all {
 		if e.Off < size {
@@ -296,7 +316,7 @@ func (w *Writer) Cut(in *inode.Inode, size uint64) {
 		}
 	}
 	if in.Buffer != nil {
-		in.Buffer.Since = since
+		in.Buffer.Replaces(since)
 	}
 }
 
@@ -318,7 +338,7 @@ func (w *Writer) AwaitProgress(o *op.Op, in *inode.Inode) error {
 }
 
 func wait(o *op.Op, in *inode.Inode) error {
-	if in.Changes.Creation != nil {
+	if in.Changes.Creating() {
 		return in.Wait(o, op.ForJournal)
 	}
 	return in.Wait(o, op.ForObjects)
@@ -328,8 +348,9 @@ func wait(o *op.Op, in *inode.Inode) error {
 func (w *Writer) Settle(o *op.Op, in *inode.Inode) error {
 	upTo, size := w.Budget.Seq(), in.Attr.Size
 	for in.Buffer.HoldsUpTo(upTo) {
-		if in.Buffer.Goal < upTo {
-			if w.Flush(in); in.Buffer == nil {
+		if in.Buffer.Goal() < upTo {
+			w.Flush(in)
+			if in.Buffer == nil {
 				break // it went inline
 			}
 		}
@@ -338,7 +359,7 @@ func (w *Writer) Settle(o *op.Op, in *inode.Inode) error {
 		}
 	}
 	if b := in.Buffer; b != nil {
-		b.Stored, b.Insist = max(b.Stored, size), true
+		b.Settled(size)
 	}
 	return nil
 }
@@ -362,9 +383,10 @@ func (w *Writer) SettleAll(o *op.Op, pass func(*inode.Inode) bool) (err error) {
 
 // Drain waits until a file has no buffer and no write in progress, and with reads no read.
 func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
-	busy := func() bool { return in.Use.Writes > 0 || in.Buffer != nil || reads && in.Use.Reads > 0 }
+	busy := func() bool { return in.Use.Writes() > 0 || in.Buffer != nil || reads && in.Use.Reads() > 0 }
 	for err == nil && busy() {
-		if w.Flush(in); busy() {
+		w.Flush(in)
+		if busy() {
 			err = wait(o, in)
 		}
 	}
@@ -375,7 +397,8 @@ func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
 // whether nothing is on its way either.
 func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.HeldElsewhere {
-		if w.Flush(in); in.Buffer == nil && in.Dirty.Is && in.Cap.ID != 0 {
+		w.Flush(in)
+		if in.Buffer == nil && in.Dirty.Unsent() && in.Cap.ID() != 0 {
 			w.Caps.EndWriting(in)
 		}
 		return in.Buffer == nil
@@ -383,10 +406,11 @@ func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.Buffer.Flying() {
 		return false // the rank deletes the objects at the release, and no write may come after that
 	}
-	if w.Drop(in); in.Dirty.Beyond && in.Dirty.Set&wire.SetSize != 0 && in.Cap.ID != 0 {
+	w.Drop(in)
+	if in.Dirty.DataAhead() && in.Dirty.HasSize() && in.Cap.ID() != 0 {
 		w.Caps.EndWriting(in) // it deletes only as many objects as the size says
 	}
-	in.MarkClean()
+	in.Dirty.Discard()
 	w.Caps.Inodes.Active.Remove(in)
 	return true
 }
@@ -397,7 +421,7 @@ func (w *Writer) Tick(o *op.Op, now int64) {
 		w.queue(&w.outbox, refused...)
 	}
 	for in := range w.Files.Each(o) {
-		if since := in.Buffer.Since; since != 0 && now-since >= w.Caps.DirtyExpire/2 {
+		if since := in.Buffer.Since(); since != 0 && now-since >= w.Caps.DirtyExpire/2 {
 			w.Flush(in)
 		}
 	}

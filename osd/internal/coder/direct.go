@@ -5,7 +5,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -112,24 +111,22 @@ func (w *DirectWrite) poll() {
 			failed = true
 		case w.acked[i]:
 		case k.reply != nil && k.reply.Status == wire.ShardOK:
-			if w.acked[i], h.storedAt = true, e.Now; k.askedAt >= h.pause.until {
+			w.acked[i], h.storedAt = true, e.Now
+			if k.askedAt >= h.pause.until {
 				h.pause = backoff{}
 			}
 		case k.reply != nil, e.Now-max(k.askedAt, h.storedAt) > silentHolderNs, w.x.age() > clientPatienceNs:
-			if failed = true; k.askedAt >= h.pause.until { // writes that fail together count once
+			failed = true
+			if k.askedAt >= h.pause.until { // writes that fail together count once
 				h.pause.fail(e.Now, maxPutPauseNs)
 			}
 		}
 		holders[k.to.ID] = h
 	}
-	needed := w.acked // EC2
-	if e.Fault(env.DirectWithoutParity) {
-		needed = needed[:w.m.K]
-	}
 	switch {
 	case failed:
 		w.Cancel()
-	case slices.Contains(needed, false):
+	case slices.Contains(w.c.rules.awaited(w), false):
 		return
 	default:
 		w.x.close()
@@ -157,7 +154,8 @@ func (w *DirectWrite) Cancel() {
 	if w.state == ended {
 		return
 	}
-	if w.end(); w.x == nil {
+	w.end()
+	if w.x == nil {
 		return
 	}
 	w.x.close()
@@ -176,8 +174,3 @@ func (w *DirectWrite) end() {
 
 // DirectWrites counts those that have not ended.
 func (c *Coder) DirectWrites() int { return len(c.direct) }
-
-// placesDirectly reports whether a direct write may yet log a map with this shard (EC4).
-func (c *Coder) placesDirectly(id wire.Version) bool {
-	return slices.ContainsFunc(c.direct, func(w *DirectWrite) bool { return w.m.Names(id) }) && !c.env.Fault(env.SweepDirect)
-}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/erasure"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -122,7 +121,8 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 		}
 		switch at := slices.Index(free, s.Holder.ID); {
 		case at >= 0 && state != gone:
-			if free = slices.Delete(free, at, at+1); bad && state == unasked {
+			free = slices.Delete(free, at, at+1)
+			if bad && state == unasked {
 				plan = append(plan, transfer{i, s.Holder})
 			}
 		case bad || state != unasked:
@@ -131,7 +131,7 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 			misplaced = append(misplaced, i)
 		}
 	}
-	if up < code.K || c.env.Fault(env.NoRebuild) {
+	if !c.rules.mayRebuild(up, code.K) {
 		return nil
 	}
 	free = slices.DeleteFunc(free, func(id wire.OSDID) bool { return !c.env.Map.OSDs[id].Up })
@@ -139,10 +139,7 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 		dead = append(dead, misplaced...)
 	}
 	for n, i := range dead[:min(len(dead), len(free))] {
-		if c.env.Fault(env.MoveToAnyHolder) {
-			free[n] = c.wanted[0]
-		}
-		plan = append(plan, transfer{i, c.member(free[n])})
+		plan = append(plan, transfer{i, c.member(c.rules.newHolder(free, n))})
 	}
 	return plan
 }

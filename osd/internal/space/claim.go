@@ -1,7 +1,6 @@
 package space
 
 import (
-	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,7 +19,8 @@ func (t *Tracker) NewClaim() *Claim { return &Claim{t: t} }
 
 // Take is Tracker.Take.
 func (c *Claim) Take(n uint64) bool {
-	if c.short = 0; !c.t.Take(n) {
+	c.short = 0
+	if !c.t.Take(n) {
 		c.short = n
 	}
 	return c.short == 0
@@ -28,7 +28,8 @@ func (c *Claim) Take(n uint64) bool {
 
 // Fits is Tracker.Fits.
 func (c *Claim) Fits(n uint64) bool {
-	if c.short = 0; !c.t.Fits(n) {
+	c.short = 0
+	if !c.t.Fits(n) {
 		c.short = n
 	}
 	return c.short == 0
@@ -39,7 +40,7 @@ func (c *Claim) Fits(n uint64) bool {
 func (c *Claim) TakeCopy(cp *wire.ObjCopy, added uint64) bool {
 	t := c.t
 	total, used := t.Refresh()
-	if added > 0 && total > 0 && used+t.reserved.bytes+added > dataLimit(total) && !t.env.Fault(env.NoRoom) {
+	if added > 0 && total > 0 && t.exceeds(used+t.reserved.bytes+added, dataLimit(total)) {
 		c.short = object.CopyGrowth(cp)
 		return false
 	}
