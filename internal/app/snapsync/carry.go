@@ -67,7 +67,10 @@ func (r *round) carry(s Snapshot, taken string) error {
 	if !r.doubts.IsEmpty() {
 		r.leftOut++
 	}
-	if err := cmp.Or(r.noteLacks(), writeNote(r.target.node, carriedNote, taken)); err != nil {
+	if err := r.noteLacks(); err != nil {
+		return err
+	}
+	if err := writeNote(r.target.node, carriedNote, taken); err != nil {
 		return err
 	}
 	_, err := r.target.take(s.Name)

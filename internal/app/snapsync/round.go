@@ -245,7 +245,13 @@ func (r *round) noteLacks() error {
 // finish takes the target's snapshot of the round, and deletes those that it outdates.
 func (r *round) finish(next Snapshot) error {
 	r.carrySchedules(next)
-	if err := cmp.Or(r.ctx.Err(), writeNote(r.target.node, carriedNote, ""), r.noteLacks()); err != nil {
+	if err := r.ctx.Err(); err != nil {
+		return err
+	}
+	if err := writeNote(r.target.node, carriedNote, ""); err != nil {
+		return err
+	}
+	if err := r.noteLacks(); err != nil {
 		return err
 	}
 	name := mirrorname.Parse(next.Name)

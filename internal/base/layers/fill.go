@@ -1,7 +1,6 @@
 package layers
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
@@ -168,9 +167,14 @@ func (f *filler) copyOmap(source string, encode func([]byte) []byte) error {
 
 // copyHead makes the layer independent of the head.
 func (f *filler) copyHead(head string) error {
-	err := cmp.Or(f.copyBlocks(head, 0, f.Size), f.copyOmap(head, present))
+	if err := f.copyBlocks(head, 0, f.Size); err != nil {
+		return err
+	}
+	if err := f.copyOmap(head, present); err != nil {
+		return err
+	}
 	f.Whole, f.edited = true, f.edited || !f.Whole
-	return err
+	return nil
 }
 
 // shrink returns the steps that free what a removed head holds needlessly, if this is its newest layer.
