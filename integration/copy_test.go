@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 func TestCopy(t *testing.T) {
 	c := harness.Up(t)
 	a, b, local := c.Mount(), c.Mount(), t.TempDir()
-	run := func(t *testing.T, args ...string) (summary treecopy.Summary) {
+	run := func(t *testing.T, args ...string) (summary printed.Copied) {
 		t.Helper()
 		out := c.Must(append([]string{"copy", "--json", "--quiet"}, args...)...)
 		must(t, json.Unmarshal([]byte(out), &summary))
@@ -95,7 +95,7 @@ func TestCopy(t *testing.T) {
 		must(t, cmd.Process.Kill())
 		t.Log("the first run:", cmd.Wait())
 		if s := run(t, src, dst); s.Files+s.Unchanged != 100 {
-			t.Errorf("%+v", s.Totals)
+			t.Errorf("%+v", s)
 		}
 		c.KillMounts()
 		treetest.Same(t, src, c.Mount()+"/many")

@@ -21,7 +21,6 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/app/csi"
 )
 
 // csiDriver is a `capstan csi` process, and the calls that Kubernetes makes for a claim.
@@ -61,7 +60,7 @@ func (d *csiDriver) start() {
 		must(d.t, errors.Join(cmd.Process.Kill(), conn.Close()))
 		_ = cmd.Wait() // reports the signal
 	}
-	within(d.t, 60, "the driver answers", func() bool { return csi.Probe(d.t.Context(), d.endpoint) == nil })
+	within(d.t, 60, "the driver answers", func() bool { return exec.Command(harness.Binary(d.t), "csi", "probe", d.endpoint).Run() == nil })
 	d.ControllerClient, d.NodeClient = spec.NewControllerClient(conn), spec.NewNodeClient(conn)
 	must(d.t, csiErr(d.NodeGetInfo(d.t.Context(), &spec.NodeGetInfoRequest{})))
 }

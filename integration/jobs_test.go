@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 )
 
 // slurmJobs makes cgroups below the test's own, as Slurm names them. The result starts a script in one.
@@ -64,9 +64,9 @@ func TestLoadAndLocksHaveTheNamesOfJobs(t *testing.T) {
 	saysEventually(t, c, []string{"slurm:43"}, "locks", a+"/scratch/lock")
 	saysEventually(t, c, []string{"in job slurm:43"}, "why")
 	within(t, 60, "a row for each job", func() bool {
-		var frame top.Frame
+		var frame printed.Frame
 		must(t, json.Unmarshal([]byte(c.Must("top", "--by", "job", "--json")), &frame))
-		rows, ops := map[string]top.Row{}, 0.0
+		rows, ops := map[string]printed.TopRow{}, 0.0
 		for _, row := range frame.Tables[0].Rows {
 			rows[row.Job] = row
 			ops += row.Ops

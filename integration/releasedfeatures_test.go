@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
-	"github.com/capstan-fs/capstan/internal/app/snapsync"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -143,7 +143,7 @@ func (s *storedFeatures) checkSchedule(dir string) {
 	}
 	since := time.Now()
 	within(t, 60, "the schedule takes a snapshot and retains two", func() bool {
-		list := resultOf[[]snapsync.Snapshot](t, c, "snap", "ls", dir)
+		list := resultOf[[]printed.Snapshot](t, c, "snap", "ls", dir)
 		return len(list) == 2 && list[1].Created.After(since)
 	})
 	c.Must("snap", "schedule", dir, "--remove")
@@ -152,7 +152,7 @@ func (s *storedFeatures) checkSchedule(dir string) {
 func (s *storedFeatures) checkMirror(source, target string) {
 	t := s.t
 	sh(t, source, "echo upgraded >added")
-	round := resultOf[snapsync.Status](t, s.c, "mirror", source, target)
+	round := resultOf[printed.Round](t, s.c, "mirror", source, target)
 	if round.Changes == 0 || round.Bytes > 1<<20 {
 		t.Errorf("the mirror did not copy just the changes: %+v", round)
 	}

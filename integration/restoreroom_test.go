@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/app/snapsync"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 )
 
 func TestRestoreOnAFullCluster(t *testing.T) {
@@ -38,7 +38,7 @@ func TestRestoreOnAFullCluster(t *testing.T) {
 		t.Errorf("the dry run: %v: %s", err, out)
 	}
 	sh(t, dir, `test "$(echo * .snap/*)" = "log renamed runaway .snap/good"`)
-	r := resultOf[snapsync.Restored](t, c, "snap", "restore", "--no-backup", snap)
+	r := resultOf[printed.Restored](t, c, "snap", "restore", "--no-backup", snap)
 	if r.Discarded != 2 || r.Before != "" || r.Bytes > 9<<20 {
 		t.Errorf("got %+v", r)
 	}
@@ -71,7 +71,7 @@ func TestAnIncompleteMirrorShowsEverywhere(t *testing.T) {
 	c.Must("mirror", m+"/from", m+"/to")
 	sh(t, m, "mkdir to/gone/.snap/mine; rm -r from/gone; echo new >from/f")
 	refuses(t, c, []string{"gone: ", "it has snapshots", "lacks gone", "the round is incomplete"}, "mirror", m+"/from", m+"/to")
-	sh(t, resultOf[snapsync.Status](t, c, "mirror", "--status", m+"/from", m+"/to").Snapshot, "grep -q new f")
+	sh(t, resultOf[printed.Round](t, c, "mirror", "--status", m+"/from", m+"/to").Snapshot, "grep -q new f")
 	saysEventually(t, c, []string{"MIRROR_INCOMPLETE", "/to"}, "health")
 	for path, role := range map[string]string{"/from": "source", "/to": "target"} {
 		if counterOf(t, c, "mds.a", fmt.Sprintf(`mds_mirror_lag_seconds\S*path=%q\S*role=%q`, path, role)) <= 0 {

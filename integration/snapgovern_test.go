@@ -7,9 +7,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/app/quotas"
-	"github.com/capstan-fs/capstan/internal/app/snapsync"
 )
 
 // overwrite keeps the size of f, so it needs no room in any quota.
@@ -25,7 +24,7 @@ func programForUsers(t *testing.T) string {
 
 func usedByUser(t *testing.T, c *harness.Cluster, dir string, uid uint64) uint64 {
 	t.Helper()
-	for _, row := range resultOf[quotas.Report](t, c, "quota", "report", dir).Users {
+	for _, row := range resultOf[printed.QuotaReport](t, c, "quota", "report", dir).Users {
 		if row.ID == uid {
 			return row.Bytes.Used
 		}
@@ -105,7 +104,7 @@ func TestRootGovernsSnapshots(t *testing.T) {
 	says(t, c, []string{"3 MiB", "1001", "/home/u/deep/er/.snap/mine, held by /clone"}, "snap", "ls")
 	says(t, c, []string{"root with key tenant"}, "snap", "ls", m+"/home")
 	var measured []string
-	for _, s := range resultOf[[]snapsync.Snapshot](t, c, "snap", "du", home) {
+	for _, s := range resultOf[[]printed.Snapshot](t, c, "snap", "du", home) {
 		measured = append(measured, fmt.Sprint(strings.TrimPrefix(s.Path, home), " ", s.KeptBytes>>20))
 	}
 	if len(measured) != 3 || !slices.Contains(measured, "/deep/er/.snap/mine 3") {

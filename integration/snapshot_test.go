@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/app/snapsync"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 )
 
 // snapSample fills a directory with each kind of entry, and syncs nothing.
@@ -65,7 +65,7 @@ func awaitNoSnapshots(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	within(t, 120, "all snapshots are trimmed", func() bool {
 		time.Sleep(time.Second)
-		return len(resultOf[[]snapsync.Snapshot](t, c, "snap", "ls")) == 0
+		return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 0
 	})
 	c.Must("fsck")
 }

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
-	"github.com/capstan-fs/capstan/internal/app/snapsync"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -41,11 +41,11 @@ func TestSnapDiffRestoreAndClone(t *testing.T) {
 	if same := resultOf[[]snapdiff.Change](t, c, "snap", "diff", first, first); len(same) > 0 {
 		t.Errorf("a snapshot differs from itself: %v", same)
 	}
-	if du := resultOf[[]snapsync.Snapshot](t, c, "snap", "du", dir); len(du) != 2 || du[0].KeptBytes < 25_000 || du[0].KeptBytes > 100_000 || du[0].Bytes < 26e6 {
+	if du := resultOf[[]printed.Snapshot](t, c, "snap", "du", dir); len(du) != 2 || du[0].KeptBytes < 25_000 || du[0].KeptBytes > 100_000 || du[0].Bytes < 26e6 {
 		t.Errorf("du: %+v", du)
 	}
 
-	restored := resultOf[snapsync.Restored](t, c, "snap", "restore", first)
+	restored := resultOf[printed.Restored](t, c, "snap", "restore", first)
 	wantListing(t, dir, before)
 	wantListing(t, restored.Before, after)
 
@@ -61,7 +61,7 @@ func TestSnapDiffRestoreAndClone(t *testing.T) {
 
 	want := tree(t, second)
 	sh(t, m, "rmdir */.snap/*; rm -r t")
-	within(t, 120, "only the clone's origin is left", func() bool { return len(resultOf[[]snapsync.Snapshot](t, c, "snap", "ls")) == 1 })
+	within(t, 120, "only the clone's origin is left", func() bool { return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 1 })
 	sh(t, m+"/clone", snapChanges)
 	sameTree(t, tree(t, c.Mount()+"/clone"), want)
 	c.Must("fsck")
@@ -168,7 +168,7 @@ func TestSnapScheduleRetainsAndSurvivesAFailover(t *testing.T) {
 		t.Fatalf("schedule: %+v", s)
 	}
 	within(t, 60, "the newest two are retained", func() bool {
-		list := resultOf[[]snapsync.Snapshot](t, c, "snap", "ls", dir)
+		list := resultOf[[]printed.Snapshot](t, c, "snap", "ls", dir)
 		return len(list) == 3 && list[0].Name == "manual" && list[1].ID > list[0].ID+3
 	})
 	c.Must("snap", "schedule", dir, "--remove")
@@ -195,7 +195,7 @@ func TestLongMirrorResumesAfterCrashes(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			if crashes++; previous != "" {
-				if got := fullListing(t, resultOf[snapsync.Status](t, c, "mirror", "--status", source, target).Snapshot); got != previous && got != want {
+				if got := fullListing(t, resultOf[printed.Round](t, c, "mirror", "--status", source, target).Snapshot); got != previous && got != want {
 					t.Fatalf("after a crash, the target's snapshot is not whole:\n%s", got)
 				}
 			}
@@ -205,7 +205,7 @@ func TestLongMirrorResumesAfterCrashes(t *testing.T) {
 		previous = want
 		sh(t, target, "echo stray >stray; echo damage >>big")
 	}
-	last := resultOf[snapsync.Status](t, c, "mirror", source, target)
+	last := resultOf[printed.Round](t, c, "mirror", source, target)
 	wantListing(t, last.Snapshot, previous)
 	if last.Changes > 0 || last.LagSeconds <= 0 {
 		t.Errorf("an idle round: %+v", last)
@@ -334,7 +334,7 @@ func TestFsckFindsAndFreesOldData(t *testing.T) {
 	c := snapCluster(t, harness.Secure())
 	m := c.Mount()
 	sh(t, m, "seq 5000 >f; mkdir .snap/s; echo x >f; seq 5000 >f; sync f; mkdir .snap/gone; rmdir .snap/gone")
-	within(t, 120, "the second snapshot is trimmed", func() bool { return len(resultOf[[]snapsync.Snapshot](t, c, "snap", "ls")) == 1 })
+	within(t, 120, "the second snapshot is trimmed", func() bool { return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 1 })
 	var st unix.Stat_t
 	must(t, unix.Stat(m+"/f", &st))
 	c.Unmount(m)

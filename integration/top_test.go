@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
 )
 
 // A name with markup, terminal commands, a direction override and a byte that is not UTF-8, and how
@@ -86,7 +86,7 @@ func watchTop(t *testing.T, c *harness.Cluster, args ...string) *topTotals {
 }
 
 func (w *topTotals) next() {
-	var frame top.Frame
+	var frame printed.Frame
 	if !w.lines.Scan() || strings.ContainsAny(w.lines.Text(), "\x1b\u009b\u202e") {
 		w.t.Fatalf("top has ended, or printed a control character: %q", w.lines.Text())
 	}

@@ -6,8 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/app/history"
-	"github.com/capstan-fs/capstan/internal/app/snapsync"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 )
 
 const homeUID = 2001
@@ -116,7 +115,7 @@ func TestAUserFindsComparesAndRestoresEarlierVersions(t *testing.T) {
 	u.does(`echo two >d/f; touch -d 2020-01-01 d/f; mkdir d/.snap/own`) // neither the size nor the time tells
 	u.snapshot("c")
 	var got []string
-	for _, v := range resultOf[[]history.Version](t, u.c, "snap", "versions", u.home+"/d/f") {
+	for _, v := range resultOf[[]printed.Version](t, u.c, "snap", "versions", u.home+"/d/f") {
 		got = append(got, v.Snapshot+" "+map[bool]string{true: "current", false: "old"}[v.Current]+strings.Repeat("+", v.Snapshots))
 	}
 	if strings.Join(got, ", ") != "b old++, c current++" {
@@ -125,7 +124,7 @@ func TestAUserFindsComparesAndRestoresEarlierVersions(t *testing.T) {
 	u.does(`capstan snap versions d/f`, "/home/.snap/b/u/d/f\n", "/home/.snap/c/u/d/f (as now)\n")
 	u.does(`capstan snap versions d/calm | wc -l`, "2\n")
 	u.does(`capstan snap ls d`, "d/.snap/own\n", "/home/.snap/a/u/d (of a directory above)")
-	if own := resultOf[[]snapsync.Snapshot](t, u.c, "snap", "ls", u.home+"/d"); len(own) != 1 {
+	if own := resultOf[[]printed.Snapshot](t, u.c, "snap", "ls", u.home+"/d"); len(own) != 1 {
 		t.Errorf("a program that asks for JSON gets %v", own)
 	}
 	u.fails("no snapshot that you may read", "capstan snap versions never")

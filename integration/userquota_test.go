@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/app/quotas"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -43,7 +43,7 @@ func onThreadOf(t *testing.T, id uintptr, f func()) {
 	wg.Wait()
 }
 
-func quotaReport(t *testing.T, c *harness.Cluster, dir string) (r quotas.Report) {
+func quotaReport(t *testing.T, c *harness.Cluster, dir string) (r printed.QuotaReport) {
 	t.Helper()
 	must(t, json.Unmarshal([]byte(c.Must("quota", "report", dir, "--json")), &r))
 	return r
@@ -190,12 +190,18 @@ func TestLongUserQuotas(t *testing.T) {
 		must(t, errors.Join(os.Truncate(f, mib), os.Truncate(f, 3*mib)))
 	})
 	t.Run("as-a-user", func(t *testing.T) {
+		program := programForUsers(t)
+		out, err := scriptOf(1001, b+"/1", program+` quota report "$1" --json`).Output()
+		var r printed.QuotaReport
+		must(t, errors.Join(err, json.Unmarshal(out, &r)))
+		if len(r.Users) != 1 || r.Users[0].ID != 1001 || r.Users[0].Bytes.Limit != 2*mib {
+			t.Errorf("a user sees %+v", r)
+		}
+		unlimited, err := wire.Append(nil, &wire.OwnerQuotas{Rows: []wire.OwnerQuota{{Owner: wire.UserOwner(1001), Own: true}}})
+		must(t, err)
 		onThreadOf(t, 1001, func() {
-			if r, err := quotas.Read(b + "/1"); err != nil || len(r.Users) != 1 || r.Users[0].ID != 1001 || r.Users[0].Bytes.Limit != 2*mib {
-				t.Errorf("a user sees %+v, %v", r, err)
-			}
-			failsWith(t, "raising a limit", (&quotas.Tree{Dir: b}).Store([]wire.OwnerQuota{{Owner: wire.UserOwner(1001), Own: true}}), syscall.EPERM)
-			failsWith(t, "turning it off", quotas.SetXattr(b, wire.QuotaAccountingXattr, "0"), syscall.EPERM)
+			failsWith(t, "raising a limit", unix.Setxattr(b, wire.QuotaLimitsXattr, unlimited, 0), syscall.EPERM)
+			failsWith(t, "turning it off", unix.Setxattr(b, wire.QuotaAccountingXattr, []byte("0"), 0), syscall.EPERM)
 		})
 	})
 	t.Run("export", func(t *testing.T) {

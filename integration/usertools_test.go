@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/app/treestat"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 )
 
 // searchedTree has hard links whose oldest name is far from the others, a hole, and a directory of root.
@@ -42,7 +42,7 @@ func TestDuAndFindAgreeWithTheSystems(t *testing.T) {
 	u.fails("not permitted", "getfattr -n ceph.dir.ruser.2002 a")
 
 	u.does(`rm links/big.log`)
-	largest := resultOf[treestat.Largest](t, u.c, "du", u.home, "--depth", "9", "--all", "--rows", "0")
+	largest := resultOf[printed.Largest](t, u.c, "du", u.home, "--depth", "9", "--all", "--rows", "0")
 	for i, row := range append(largest.Rows, largest.Total) {
 		want := sh(t, u.home, `find "$1" ! -type d -printf '%s\n' | awk '{n++; sum += $1} END {print sum+0, n+0}'`, row.Path)
 		if got := fmt.Sprintln(row.Bytes, row.Files); got != want || i > 0 && i < len(largest.Rows) && row.Bytes > largest.Rows[i-1].Bytes {

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/wire"
@@ -163,8 +163,7 @@ func TestVolumesSpreadOverRanks(t *testing.T) {
 		t.Fatalf("%d volumes are listed: %v", len(list), err)
 	}
 	eventually(t, "the shares of the ranks", func() string {
-		ranks, _, err := inspect.Subtrees(t.Context(), env.Admin(t.Context(), ""))
-		must(t, err)
+		ranks := resultOf[[]printed.RankSubtrees](t, c, "fs", "subtrees")
 		if len(ranks) != 3 || min(len(ranks[1].Subtrees), len(ranks[2].Subtrees)) <= count/4-8 {
 			return fmt.Sprint(ranks)
 		}

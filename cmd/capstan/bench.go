@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/capstanfs"
-	"github.com/capstan-fs/capstan/internal/app/iobench"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/iobench"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"

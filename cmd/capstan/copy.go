@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 )
 
 func copyCmd() *cobra.Command {

@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/host"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/serverpod"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/csi"
-	"github.com/capstan-fs/capstan/internal/app/csi/host"
-	"github.com/capstan-fs/capstan/internal/app/csi/serverpod"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 

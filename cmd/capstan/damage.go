@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/repair"
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 

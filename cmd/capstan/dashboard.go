@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/dashboard"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/dashboard"
 )
 
 func dashboardCmd() *cobra.Command {

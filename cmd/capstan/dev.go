@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/dev"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/internal/shell/conf"

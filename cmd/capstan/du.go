@@ -10,8 +10,8 @@ import (
 
 	"cmp"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treestat"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/treestat"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
 )
 

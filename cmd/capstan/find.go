@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/app/treestat"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treestat"
 	"github.com/capstan-fs/capstan/internal/base/accounts"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/units"

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/repair"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )

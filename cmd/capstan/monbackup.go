@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/repair"
 	"github.com/capstan-fs/capstan/internal/app/cluster/monbackup"
-	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/maintain"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/maintain"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 
 	"github.com/spf13/cobra"

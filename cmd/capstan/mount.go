@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/dev"
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"

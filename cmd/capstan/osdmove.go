@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
-	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/dev"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/repair"
 )
 
 // osdDrainCmd moves everything off an OSD and waits until it is gone.

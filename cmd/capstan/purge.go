@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/base/units"
 )

@@ -10,8 +10,8 @@ import (
 
 	"time"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/quotas"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/quotas"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -12,8 +12,8 @@ import (
 
 	"cmp"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/quotas"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/quotas"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/dev"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
 	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )

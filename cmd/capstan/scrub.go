@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/repair"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 

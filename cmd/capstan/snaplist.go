@@ -15,9 +15,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/history"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/snapsync"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/history"
-	"github.com/capstan-fs/capstan/internal/app/snapsync"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
 	"github.com/capstan-fs/capstan/internal/app/cluster/rates"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/usage"

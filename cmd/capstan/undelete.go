@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/history"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/history"
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 

@@ -12,7 +12,7 @@ const (
 	listed  layer = iota // cores, clients and servers, each with a row in allowed
 	base                 // internal/base
 	shell                // internal/shell
-	app                  // internal/app, and the Go library
+	app                  // internal/app, cmd/capstan/internal, and the Go library
 	testkit              // internal/testkit
 	top                  // the packages of anything
 )
@@ -24,7 +24,7 @@ func layerOf(pkg string) layer {
 		return base
 	case under("internal/shell/"):
 		return shell
-	case under("internal/app/") || pkg == "capstanfs":
+	case under("internal/app/") || under(programPrefix) || pkg == "capstanfs":
 		return app
 	case under("internal/testkit/"):
 		return testkit
@@ -37,21 +37,39 @@ func layerOf(pkg string) layer {
 // appOrder lists the packages of internal/app, and capstanfs, from the bottom up. Each may import
 // those on earlier lines.
 var appOrder = []string{
-	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top extras inowalk treestat",
-	"csi/host quotas snapclone snapdiff tracecheck",
+	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings extras inowalk",
+	"snapclone snapdiff tracecheck",
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/rates cluster/session",
-	"cluster/inspect cluster/maintain cluster/mount cluster/node cluster/repair vfs",
-	"cluster/dev cluster/why csi/attach csi/serverpod capstanfs scratch treecopy volume",
-	"cluster/daemon cluster/dashboard csi history iobench snapsync",
+	"cluster/mount vfs",
+	"capstanfs scratch volume",
+	"cluster/daemon",
 	"cluster/demo",
 }
 
-// appLevel returns the package's line in appOrder, or -1.
+// programOrder does the same for cmd/capstan/internal, which lies above all of those.
+var programOrder = []string{
+	"csi/host quotas top treestat",
+	"inspect maintain node repair",
+	"csi/attach csi/serverpod dev treecopy why",
+	"csi dashboard history iobench snapsync",
+}
+
+const programPrefix = "cmd/capstan/internal/"
+
+// appLevel returns the package's line in appOrder followed by programOrder, or -1.
 func appLevel(pkg string) int {
-	return slices.IndexFunc(appOrder, func(line string) bool {
-		return slices.Contains(strings.Fields(line), strings.TrimPrefix(pkg, "internal/app/"))
-	})
+	lineOf := func(order []string, name string) int {
+		return slices.IndexFunc(order, func(line string) bool { return slices.Contains(strings.Fields(line), name) })
+	}
+	name, ofProgram := strings.CutPrefix(pkg, programPrefix)
+	if !ofProgram {
+		return lineOf(appOrder, strings.TrimPrefix(pkg, "internal/app/"))
+	}
+	if line := lineOf(programOrder, name); line >= 0 {
+		return len(appOrder) + line
+	}
+	return -1
 }
 
 // mayImport judges an import outside test files. No row of allowed overrides a layer's rule.
@@ -84,7 +102,7 @@ func mayImport(from, to string) bool {
 func TestAppPackagesAreOrdered(t *testing.T) {
 	for _, p := range packages(t) {
 		if layerOf(p.ImportPath) == app && appLevel(p.ImportPath) < 0 {
-			t.Errorf("%s is a new package: add it to appOrder in internal/archtest", p.ImportPath)
+			t.Errorf("%s is a new package: add it to appOrder or programOrder in internal/archtest", p.ImportPath)
 		}
 	}
 }

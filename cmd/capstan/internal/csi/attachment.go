@@ -8,7 +8,7 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 
-	"github.com/capstan-fs/capstan/internal/app/csi/attach"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/attach"
 )
 
 // ControllerPublishVolume records that a node uses a volume, and gives it a key.

@@ -21,8 +21,8 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
-	"github.com/capstan-fs/capstan/internal/app/cluster/node"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 )
 

@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
-	"github.com/capstan-fs/capstan/internal/app/cluster/why"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/why"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
 )

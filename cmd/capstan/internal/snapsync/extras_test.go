@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/quotas"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/extras"
-	"github.com/capstan-fs/capstan/internal/app/quotas"
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
@@ -109,7 +109,7 @@ func TestMirrorFollowsChangesOfQuotasLayoutsAndFlags(t *testing.T) {
 	setQuota(t, project, wire.QuotaBytesXattr, "0")
 	clustertest.Write(t, m.Source, files{"project/b": "linked across the quota", "project/new/file": "beyond it", "locked/log": "cut"})
 	treetest.Must(t, os.Rename(m.Source+"/own", project+"/own"), unix.Removexattr(project, wire.DirLayoutXattr),
-		quotas.Store(m.Source+"/homes", []wire.OwnerQuota{{Owner: wire.UserOwner(3)}}))
+		(&quotas.Tree{Dir: m.Source + "/homes", Present: quotas.Present{}}).Store([]wire.OwnerQuota{{Owner: wire.UserOwner(3)}}))
 	setQuota(t, project, wire.QuotaFilesXattr, "3")
 	setQuota(t, m.Source, wire.QuotaFilesXattr, "4")
 	clustertest.SetFlags(t, project+"/b", wire.InodeImmutable)

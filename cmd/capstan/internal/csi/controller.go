@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/capstan-fs/capstan/internal/app/csi/attach"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/attach"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 )
 

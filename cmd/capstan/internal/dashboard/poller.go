@@ -9,11 +9,11 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/accounts"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/why"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
-	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"

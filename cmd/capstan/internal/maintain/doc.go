@@ -2,7 +2,7 @@
 // `capstan server ok-to-stop`, `stop-mds` and `retire`.
 //
 // The monitors hold all state (mon/maintenance.go), and the servers act on it
-// (internal/app/cluster/node). This package only looks, asks for the next step and waits. So a
+// (cmd/capstan/internal/node). This package only looks, asks for the next step and waits. So a
 // command that was interrupted can be repeated.
 //
 // Start at view.go, then stop.go.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"

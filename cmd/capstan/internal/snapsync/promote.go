@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/attach"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/host"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
-	"github.com/capstan-fs/capstan/internal/app/csi/attach"
-	"github.com/capstan-fs/capstan/internal/app/csi/host"
 )
 
 // node mounts each volume once, at its staging path, and binds that into pods.

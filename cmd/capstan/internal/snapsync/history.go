@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
 	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 )

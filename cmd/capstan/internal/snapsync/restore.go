@@ -12,9 +12,9 @@ import (
 
 	"os"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
-	"github.com/capstan-fs/capstan/internal/app/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
