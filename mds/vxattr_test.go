@@ -27,7 +27,8 @@ func TestVxattrDocsAreFresh(t *testing.T) {
 		t.Fatal(err)
 	}
 	if scene.Rewriting() {
-		text = regexp.MustCompile(`(?m)(^\|.*\n)+`).ReplaceAllLiteral(text, table.Bytes())
+		first := regexp.MustCompile(`(?m)(^\|.*\n)+`).Find(text)
+		text = bytes.Replace(text, first, table.Bytes(), 1)
 		if err := os.WriteFile(page, text, 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -133,7 +133,10 @@ func (j *journals) drain(ctx context.Context, prog Progress, fn func(wire.Rank, 
 			err = spool.Drain(func(at uint64, entry []byte) error {
 				done++
 				prog("applying journals", done, total)
-				return cmp.Or(ctx.Err(), decodeEntry(rank, journal.Pos(at), entry, fn))
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				return decodeEntry(rank, journal.Pos(at), entry, fn)
 			})
 		}
 		err = errors.Join(err, spool.Close())

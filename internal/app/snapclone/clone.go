@@ -163,7 +163,10 @@ func (x *cloner) leave(d *dir, complete bool) error {
 		return err
 	}
 	flags, err := x.FlagsOf(x.admin(), d.Ino)
-	return cmp.Or(err, x.setFlags(d.State.ino, flags))
+	if err != nil {
+		return err
+	}
+	return x.setFlags(d.State.ino, flags)
 }
 
 // withLinks makes a file at the first of its names, and links the others.

@@ -1,7 +1,6 @@
 package snapsync
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,7 +118,9 @@ func (d *removedDir) Leave(complete bool) {
 		name := filepath.Base(d.path)
 		err := d.parent.node.Rmdir(name)
 		if errors.Is(err, unix.ENOTEMPTY) {
-			err = cmp.Or(d.deleteSnapshots(), d.parent.node.Rmdir(name))
+			if err = d.deleteSnapshots(); err == nil {
+				err = d.parent.node.Rmdir(name)
+			}
 		}
 		d.count(&d.dirs, d.path, err)
 	}

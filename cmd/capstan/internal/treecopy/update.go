@@ -108,8 +108,11 @@ func (f *file) patch(ranges []snapdiff.Range) error {
 
 func (f *file) patchData(ranges []snapdiff.Range) error {
 	src, dst := f.src, f.old
-	if err := cmp.Or(inSource(src.MakeReadable()), inDestination(f.allow(dst, unix.S_IWUSR))); err != nil {
-		return err
+	if err := src.MakeReadable(); err != nil {
+		return inSource(err)
+	}
+	if err := f.allow(dst, unix.S_IWUSR); err != nil {
+		return inDestination(err)
 	}
 	out, err := nofollow.OpenAt(unix.AT_FDCWD, dst.ProcPath(), unix.O_WRONLY, 0)
 	if err != nil {
