@@ -68,7 +68,8 @@ func (f *File) read(c *vfs.Call, b []byte, off uint64) (total int, err error) {
 	c.K.Uncached = f.flags&unix.O_DIRECT != 0
 	for part := range slices.Chunk(b, maxTransfer) {
 		n, err := c.Client.ReadInto(c.K, f.handle, part, off+uint64(total))
-		if total += n; err != nil || n < len(part) {
+		total += n
+		if err != nil || n < len(part) {
 			return total, err
 		}
 	}
@@ -121,7 +122,8 @@ func (f *File) write(c *vfs.Call, b []byte, off uint64) (total int, err error) {
 		Kill: !c.Creds.Capable(unix.CAP_FSETID)}
 	for part := range slices.Chunk(b, maxTransfer) {
 		n, err := c.Client.Write(c.K, f.handle, part, off+uint64(total), flags)
-		if total += n; err != nil {
+		total += n
+		if err != nil {
 			return total, err
 		}
 	}

@@ -38,7 +38,8 @@ func (m *Model) fragOwners(d *dir) (sum owners.Table) {
 func (m *Model) ownersAgree(d *dir) bool {
 	want := m.fragOwners(d).Digest()
 	if d.hdr.OwnerMode.Counts() {
-		if want += d.folded.Owners; d.of == nil {
+		want += d.folded.Owners
+		if d.of == nil {
 			want += mds.OwnerShare(m.homes[d.ino][0].rec.Inode).Digest()
 		}
 		for _, n := range d.names {

@@ -19,11 +19,13 @@ func TestUsageOfTheWrongOwnerIsFoundAndReset(t *testing.T) {
 		return slices.ContainsFunc(m.Check(), func(f Finding) bool { return f.Code == RstatSums })
 	}
 	for _, uid := range []uint32{7, 8} {
-		if d.hdr.Owners = owners.Of(uid, 0, owners.Usage{Files: 1}); found() != (uid != root.UID) {
+		d.hdr.Owners = owners.Of(uid, 0, owners.Usage{Files: 1})
+		if found() != (uid != root.UID) {
 			t.Errorf("counted for user %d: found is %v", uid, found())
 		}
 	}
-	if m.settle(); found() || d.hdr.OwnerMode != owners.Off {
+	m.settle()
+	if found() || d.hdr.OwnerMode != owners.Off {
 		t.Errorf("after the repair: %+v", d.hdr)
 	}
 }

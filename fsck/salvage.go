@@ -75,7 +75,8 @@ func (s *Salvage) splitTables() {
 	for _, e := range s.Entries {
 		rest := *e
 		rest.Dentries, rest.Headers = nil, nil
-		if inoEnd = max(inoEnd, e.InoEnd); e.Tables != nil {
+		inoEnd = max(inoEnd, e.InoEnd)
+		if e.Tables != nil {
 			rest.Tables = new(*e.Tables)
 			inoEnd, s.tables = max(inoEnd, e.Tables.InoEnd), nil
 		}

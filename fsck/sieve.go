@@ -61,7 +61,8 @@ func NewSieve(p Params, scratch Scratch) *Sieve { return &Sieve{m: New(p), scrat
 func (s *Sieve) Err() error { return s.err }
 
 func (s *Sieve) put(to Sorter, key wire.Ino, fact []byte) {
-	if s.buf = fact[:0]; s.err == nil {
+	s.buf = fact[:0]
+	if s.err == nil {
 		s.err = to.Add(uint64(key), fact)
 	}
 }

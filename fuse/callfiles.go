@@ -33,7 +33,8 @@ func readCallFile(thread uint32, b []byte) (int, error) {
 		return 0, err
 	}
 	old, occupied := f.fd, f.thread != 0
-	if f.thread, f.fd = thread, fd; occupied {
+	f.thread, f.fd = thread, fd
+	if occupied {
 		if err := unix.Close(old); err != nil {
 			return 0, err
 		}

@@ -62,7 +62,8 @@ func (m *idmap) complete(k *client.Caller) {
 	if m == nil {
 		return
 	}
-	if k.Idmapped = m; k.UID != noID {
+	k.Idmapped = m
+	if k.UID != noID {
 		return
 	}
 	m.mu.Lock()
@@ -107,7 +108,8 @@ func (m *idmap) shownTo(h *fuse.InHeader, name string, ino wire.Ino) {
 	if m == nil {
 		return
 	}
-	if m.shown(place{h.NodeId, name}, ino); ino == 0 {
+	m.shown(place{h.NodeId, name}, ino)
+	if ino == 0 {
 		return
 	}
 	key := entryName{m.fs.ino(h.NodeId), name}
@@ -156,7 +158,8 @@ func (m *idmap) RefreshAuth(ino wire.Ino, isDir, drain bool) error {
 		w := &ownWalk{}
 		end := own.begin(w)
 		err = errors.Join(refresh(w, fd), unix.Close(fd))
-		if end(); err != nil {
+		end()
+		if err != nil {
 			return err
 		}
 	}

@@ -125,7 +125,8 @@ func (t *linkDrops) guardAttr(a *client.Attr) {
 	if d == nil {
 		return
 	}
-	if a.TTL = 0; a.Nlink < d.before {
+	a.TTL = 0
+	if a.Nlink < d.before {
 		select {
 		case <-d.counted:
 		case <-time.After(dropLimit):

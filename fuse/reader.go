@@ -101,7 +101,8 @@ func (d *device) run() {
 				d.end(err) // polling stays set: nobody takes its place
 				return
 			}
-			if in.polling.Store(false); r.job != nil {
+			in.polling.Store(false)
+			if r.job != nil {
 				d.workers.start()
 			}
 		} else if in.drained.Load() || !r.read() || r.err != nil { // the poller gets the same error

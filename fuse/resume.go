@@ -114,7 +114,8 @@ func (t *places) restore() {
 		if _, taken := t.at[at]; taken || at.dir == 0 || at == nowhere {
 			ambiguous = append(ambiguous, at)
 		}
-		if t.at[at] = r.Node; r.Node>>inoBits != 0 {
+		t.at[at] = r.Node
+		if r.Node>>inoBits != 0 {
 			t.ids[t.ino(r.Node)] = append(t.ids[t.ino(r.Node)], r.Node)
 		}
 	}

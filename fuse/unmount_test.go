@@ -44,7 +44,8 @@ func awaitLockWait(t *testing.T, thread int, result <-chan error) {
 		case <-time.After(5 * time.Millisecond):
 		}
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/stat", thread))
-		if must(t, err); !strings.Contains(string(stat), ") D ") {
+		must(t, err)
+		if !strings.Contains(string(stat), ") D ") {
 			asleep = 0
 		}
 	}

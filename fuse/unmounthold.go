@@ -171,7 +171,8 @@ func (h *unmountHold) keep(ctx context.Context, p *holdPeriod) {
 func (h *unmountHold) endPeriod(p *holdPeriod) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.end(); h.period == p {
+	p.end()
+	if h.period == p {
 		h.period = nil
 	}
 }

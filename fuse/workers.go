@@ -37,7 +37,8 @@ func (w *workers) start() {
 func (w *workers) loop() {
 	wake := make(chan struct{}, 1)
 	for again := true; again; _, again = <-wake {
-		if w.fn(); !w.rest(wake) {
+		w.fn()
+		if !w.rest(wake) {
 			return
 		}
 	}

@@ -123,7 +123,8 @@ func (d *csiDriver) wantMounts(want ...string) {
 			got = append(got, filepath.Base(m.Point))
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		d.t.Fatalf("mounted: %q, want %q", got, want)
 	}
 }
@@ -264,7 +265,8 @@ func TestCSINamesAndGroups(t *testing.T) {
 		}
 		page.StartingToken = r.NextToken
 	}
-	if slices.Sort(ids); !slices.Equal(listed, ids) {
+	slices.Sort(ids)
+	if !slices.Equal(listed, ids) {
 		t.Errorf("listed %q, want %q", listed, ids)
 	}
 

@@ -67,7 +67,8 @@ func (d *damagedTree) lose(names ...string) {
 	for _, name := range names {
 		steps := []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjRemove}}
 		r, err := osds.Do(d.t.Context(), wire.ObjectID{Pool: maps.FSMap().MetaPool, Name: name}, steps, objecter.Options{})
-		if must(d.t, err); r.Errno == 0 {
+		must(d.t, err)
+		if r.Errno == 0 {
 			lost++
 		}
 	}
@@ -153,7 +154,8 @@ func (d *damagedTree) runMDS(name string) *exec.Cmd {
 func (d *damagedTree) repairOffline(finding string) {
 	within(d.t, 60, "the repair", func() bool {
 		out, err := d.c.Run("fsck", "--repair", "--undo-log", d.t.TempDir()+"/undo")
-		if d.t.Log(out); exitCode(err) != 8 && !strings.Contains(out, finding) {
+		d.t.Log(out)
+		if exitCode(err) != 8 && !strings.Contains(out, finding) {
 			d.t.Fatalf("fsck has not found %s", finding)
 		}
 		return exitCode(err) != 8

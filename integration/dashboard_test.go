@@ -47,8 +47,11 @@ func (p dashboardPage) await(selector string, words ...string) {
 		text := p.Eval(fmt.Sprintf(`[...document.querySelectorAll(%q)].filter(e => e.checkVisibility()).map(e => e.textContent)`, selector))
 		if strings.Contains(text, words[i]) {
 			i++
-		} else if time.Sleep(200 * time.Millisecond); time.Now().After(end) {
-			leash.Timeoutf(p.t, "%s never has %q, but %q; problems: %q", selector, words[i], text, p.Problems)
+		} else {
+			time.Sleep(200 * time.Millisecond)
+			if time.Now().After(end) {
+				leash.Timeoutf(p.t, "%s never has %q, but %q; problems: %q", selector, words[i], text, p.Problems)
+			}
 		}
 	}
 }

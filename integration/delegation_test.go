@@ -32,10 +32,12 @@ func aclOf(mode uint32, named bool) []byte {
 	add := func(tag byte, perm, id uint32) {
 		b = binary.LittleEndian.AppendUint32(append(b, tag, 0, byte(perm&7), 0), id)
 	}
-	if add(0x01, mode>>6, math.MaxUint32); named {
+	add(0x01, mode>>6, math.MaxUint32)
+	if named {
 		add(0x02, mode>>9, 1000)
 	}
-	if add(0x04, mode>>3, math.MaxUint32); named {
+	add(0x04, mode>>3, math.MaxUint32)
+	if named {
 		add(0x10, mode>>4, math.MaxUint32)
 	}
 	add(0x20, mode, math.MaxUint32)
@@ -88,7 +90,8 @@ func changeBoth(r *rand.Rand, n int, dir, local string) error {
 		change := randomChange(r)
 		var got, want syscall.Errno
 		errors.As(change(dir), &got)
-		if errors.As(change(local), &want); got != want {
+		errors.As(change(local), &want)
+		if got != want {
 			return fmt.Errorf("operation %d in %s: %v, want %v", i, dir, got, want)
 		}
 	}

@@ -43,7 +43,8 @@ func TestDiskCacheSurvivesARemountAndNeverMisleads(t *testing.T) {
 		`truncate -s 32796 "$2"/*/*/*; echo >"$2"/capstan-$(id -u)/usage`,
 		`rm -r "$2"`,
 	} {
-		if sh(t, local, change, a, cache); epoch() == 0 {
+		sh(t, local, change, a, cache)
+		if epoch() == 0 {
 			t.Errorf("%s: nothing was read from the OSDs", change)
 		}
 		within(t, 20, change+": an epoch without the OSDs", func() bool { return epoch() == 0 })
@@ -94,7 +95,8 @@ func TestDiskCacheBelongsToOneKey(t *testing.T) {
 	})
 	c.Must("mount", "--takeover", own)
 	sh(t, own, "dd if=f iflag=nocache count=0")
-	if wantContents(t, own+"/f", data); cacheBytes(t, c, own, "hit") == 0 {
+	wantContents(t, own+"/f", data)
+	if cacheBytes(t, c, own, "hit") == 0 {
 		t.Error("a successor does not use the cache")
 	}
 	other := c.Mount("-o", "cache_dir="+dir)

@@ -197,7 +197,8 @@ func TestLongErasureCodedPoolLosesHolders(t *testing.T) {
 	for i, name := range shardHolders(t, c)[:3] {
 		c.Kill(name)
 		c.Must("osd", "out", name)
-		if c.WaitClean(time.Minute); i == 1 {
+		c.WaitClean(time.Minute)
+		if i == 1 {
 			wantStored(t, c, "two holders are lost", files)
 		}
 	}

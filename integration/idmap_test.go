@@ -30,7 +30,8 @@ func mountIdmapped(t *testing.T, dir string) (string, error) {
 	pod := inPod(0, "exec sleep 600")
 	must(t, pod.Start())
 	defer func() {
-		if must(t, pod.Process.Kill()); pod.Wait() == nil {
+		must(t, pod.Process.Kill())
+		if pod.Wait() == nil {
 			t.Error("the pod ended by itself")
 		}
 	}()
@@ -126,7 +127,8 @@ func TestIdmappedMountOfAVolume(t *testing.T) {
 				}
 			})
 			stop()
-			if must(t, err); lstatOf(t, other+y).Uid != 0 {
+			must(t, err)
+			if lstatOf(t, other+y).Uid != 0 {
 				t.Fatalf("round %d: the user removed root's file", round)
 			}
 		}

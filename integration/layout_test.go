@@ -192,7 +192,8 @@ func TestLayouts(t *testing.T) {
 		mustExec(t, "cp", b+"/f", b+"/copy")
 		wantReadBack(t, a+"/copy", want)
 		var st unix.Stat_t
-		if must(t, unix.Stat(b+"/f", &st)); st.Blocks != 3*8 {
+		must(t, unix.Stat(b+"/f", &st))
+		if st.Blocks != 3*8 {
 			t.Errorf("st_blocks is %d, want 24", st.Blocks)
 		}
 	})

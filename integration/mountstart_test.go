@@ -55,7 +55,8 @@ func TestMountWaitsForItsServers(t *testing.T) {
 		must(t, cmd.Wait())
 	}
 	orphans := childrenOf(t, killed.Process.Pid)
-	if must(t, killed.Process.Kill()); killed.Wait() == nil || len(orphans) != 1 {
+	must(t, killed.Process.Kill())
+	if killed.Wait() == nil || len(orphans) != 1 {
 		t.Fatalf("the command has not waited: %v, with the children %v", killed.ProcessState, orphans)
 	}
 	within(t, 30, "the end of the killed command's mount process", func() bool { return !hasState(orphans[0], "SRD") })

@@ -31,7 +31,8 @@ func runPurge(t *testing.T, c *harness.Cluster, p *scratch.Purge, path string) m
 	outcomes, hook := map[string]scratch.Outcome{}, p.OnFile
 	p.OnError = func(err error) { t.Error(err) }
 	p.OnFile = func(f scratch.File) error {
-		if outcomes[strings.TrimPrefix(f.Path, path+"/")] = f.Outcome; hook != nil {
+		outcomes[strings.TrimPrefix(f.Path, path+"/")] = f.Outcome
+		if hook != nil {
 			return hook(f)
 		}
 		return nil

@@ -37,7 +37,8 @@ func writeToLimit(t *testing.T, f *os.File, block int) (total int64) {
 	t.Helper()
 	for data := make([]byte, block); total < 256<<20; {
 		n, err := f.Write(data)
-		if total += int64(n); err != nil {
+		total += int64(n)
+		if err != nil {
 			failsWith(t, "the last write", err, syscall.EDQUOT)
 			break
 		}
@@ -336,7 +337,8 @@ func TestQuotas(t *testing.T) {
 		}
 		value := make([]byte, 32)
 		n, err := unix.Getxattr(b, "ceph.dir.rbytes", value)
-		if must(t, errors.Join(err, writer.Close())); string(value[:n]) != "0" {
+		must(t, errors.Join(err, writer.Close()))
+		if string(value[:n]) != "0" {
 			t.Errorf("the refusals have flushed %s bytes of the writer", value[:n])
 		}
 	})

@@ -32,7 +32,8 @@ func settledPGsWithin(t *testing.T, c *harness.Cluster, limit time.Duration) (me
 		must(t, json.Unmarshal([]byte(out), &pgs))
 		members = nil
 		for _, pg := range pgs {
-			if slices.Sort(pg.InSync); pg.State == "active" && slices.Equal(pg.InSync, slices.Sorted(slices.Values(pg.Up))) {
+			slices.Sort(pg.InSync)
+			if pg.State == "active" && slices.Equal(pg.InSync, slices.Sorted(slices.Values(pg.Up))) {
 				members = append(members, pg.InSync)
 			}
 		}

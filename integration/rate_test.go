@@ -73,7 +73,8 @@ func TestRateLimits(t *testing.T) {
 	time.Sleep(4 * time.Second)
 	for what, seconds := range map[string]float64{"bytes": float64(bytes.Load()) / bytesLimit, "operations": float64(ops.Load()) / opsLimit} {
 		part := seconds / time.Since(start).Seconds()
-		if t.Logf("%s: %.1f %% of the limit", what, 100*part); part > 1.8 {
+		t.Logf("%s: %.1f %% of the limit", what, 100*part)
+		if part > 1.8 {
 			t.Errorf("%s are not limited", what)
 		}
 	}

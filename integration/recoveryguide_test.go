@@ -149,7 +149,8 @@ func TestDisasterRecoveryGuide(t *testing.T) {
 	s.do("Move back", "")
 	stop = s.work("main", "after", false)
 	kept, err := filepath.Glob(s.home("main") + "/.snap/undone-by-switch-*_UTC")
-	if must(t, err); len(kept) != 1 {
+	must(t, err)
+	if len(kept) != 1 {
 		t.Fatalf("the undone work is in %q", kept)
 	}
 	undone := lacking(s.home("main"), before)

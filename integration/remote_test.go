@@ -119,7 +119,8 @@ func TestMountsOfOtherClustersAreNotAsked(t *testing.T) {
 		ours.Must("why")
 		return !asked.Load()
 	})
-	if other.Must("status"); !asked.Load() {
+	other.Must("status")
+	if !asked.Load() {
 		t.Error("its own cluster did not ask the mount")
 	}
 }

@@ -197,7 +197,8 @@ func (d *disaster) wantWholeOrListed() {
 			unreadable++
 		}
 	}
-	if d.t.Logf("%d files are whole, and %d are unreadable and listed", whole, unreadable); whole == 0 || unreadable == 0 {
+	d.t.Logf("%d files are whole, and %d are unreadable and listed", whole, unreadable)
+	if whole == 0 || unreadable == 0 {
 		d.t.Error("the disks have taken everything, or nothing")
 	}
 }

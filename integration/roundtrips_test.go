@@ -69,7 +69,8 @@ func countRoundTrips(t *testing.T, c *harness.Cluster, local, top string, names 
 		sh(t, mnt, `mkdir -p "$2"; cd "$2"; `+row.script, local, top)
 		waits := float64(rankWaits(t, c, mnt)) / files
 		ahead := float64(mountCounter(t, c, mnt, "mount_prefetch_bytes_total", "used")) / (files * treeFileBytes)
-		if t.Logf("%s: %.2f waits a file, %.2f read ahead", row.script, waits, ahead); waits > row.waits || ahead < row.prefetch {
+		t.Logf("%s: %.2f waits a file, %.2f read ahead", row.script, waits, ahead)
+		if waits > row.waits || ahead < row.prefetch {
 			excess = append(excess, row.script)
 		}
 		c.Unmount(mnt)
@@ -79,7 +80,8 @@ func countRoundTrips(t *testing.T, c *harness.Cluster, local, top string, names 
 		wantContents(t, filepath.Join(mnt, top, names[i]), treeFile(i))
 	}
 	waits := float64(rankWaits(t, c, mnt)) / files
-	if t.Logf("shuffled reads: %.2f waits a file", waits); waits > 0.7 {
+	t.Logf("shuffled reads: %.2f waits a file", waits)
+	if waits > 0.7 {
 		excess = append(excess, "shuffled reads")
 	}
 	c.Unmount(mnt)

@@ -75,7 +75,8 @@ func (h *twoHosts) read(host int, off, n int64) {
 	for i, f := range []*os.File{h.files[host], h.oracle} {
 		data[i] = make([]byte, n)
 		got, err := f.ReadAt(data[i], off)
-		if data[i] = data[i][:got]; err != io.EOF {
+		data[i] = data[i][:got]
+		if err != io.EOF {
 			must(h.t, err)
 		}
 	}
@@ -89,7 +90,8 @@ func (h *twoHosts) stat(path string) os.FileInfo {
 	got, err := os.Stat(path)
 	must(h.t, err)
 	want, err := h.oracle.Stat()
-	if must(h.t, err); got.Size() != want.Size() {
+	must(h.t, err)
+	if got.Size() != want.Size() {
 		h.t.Fatalf("%s: size %d, want %d", path, got.Size(), want.Size())
 	}
 	return got

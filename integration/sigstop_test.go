@@ -23,7 +23,8 @@ func sigstop(t *testing.T, pid int) {
 	}
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-		if must(t, err); !slices.ContainsFunc(threads, mayRun) {
+		must(t, err)
+		if !slices.ContainsFunc(threads, mayRun) {
 			return
 		}
 	}

@@ -45,7 +45,8 @@ func TestSnapshotsActLikeAReadOnlyMount(t *testing.T) {
 	for _, change := range []string{"mkdir d/.snap/three", "rmdir d/.snap/one"} {
 		before := times(a)
 		within(t, 30, "the same times on both mounts", func() bool { return times(b) == before })
-		if sh(t, a, change); times(a) <= before {
+		sh(t, a, change)
+		if times(a) <= before {
 			t.Errorf("%s has moved the times of .snap from %s to %s", change, before, times(a))
 		}
 	}
@@ -82,7 +83,8 @@ func TestHandlesAndDescriptorsInSnapshotsOutliveTheMountProcess(t *testing.T) {
 		var got unix.Statx_t
 		var want unix.Stat_t
 		err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_INO, &got)
-		if must(t, unix.Lstat(snap+"/"+name, &want)); err != nil || got.Ino != want.Ino {
+		must(t, unix.Lstat(snap+"/"+name, &want))
+		if err != nil || got.Ino != want.Ino {
 			t.Errorf("after the takeover, %s has the number %#x, want %#x: %v", name, got.Ino, want.Ino, err)
 		}
 	}

@@ -102,7 +102,8 @@ func (r *randomTree) same(got, want map[string]string) {
 			r.t.Errorf("%s should not exist", name)
 		}
 	}
-	if sameTree(r.t, got, want); r.t.Failed() {
+	sameTree(r.t, got, want)
+	if r.t.Failed() {
 		r.t.FailNow()
 	}
 }
@@ -116,7 +117,8 @@ func (r *randomTree) check(mount string, s expectedSnapshot) {
 func (r *randomTree) useOldSnapshot(round int) {
 	t, m, i := r.t, r.mount(), r.rng.IntN(len(r.taken))
 	s := r.taken[i]
-	switch r.check(m, s); r.rng.IntN(4) {
+	r.check(m, s)
+	switch r.rng.IntN(4) {
 	case 0:
 		must(t, os.Remove(m+s.path))
 		r.taken = slices.Delete(r.taken, i, i+1)

@@ -113,7 +113,8 @@ func snapshotHasMappedPages(t *testing.T, a, b string) {
 	must(t, errors.Join(unix.Msync(mem, unix.MS_SYNC), unix.Munmap(mem)))
 	for i := range byte(4) {
 		data, err := os.ReadFile(fmt.Sprint(b, "/.snap/", i, "/f"))
-		if must(t, err); data[9000] != i+1 {
+		must(t, err)
+		if data[9000] != i+1 {
 			t.Errorf("snapshot %d has the byte %d", i, data[9000])
 		}
 	}

@@ -189,12 +189,14 @@ func TestLongMirrorResumesAfterCrashes(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), delay)
 			cmd := exec.CommandContext(ctx, harness.Binary(t), "mirror", source, target)
 			out, err := cmd.CombinedOutput()
-			if cancel(); err == nil {
+			cancel()
+			if err == nil {
 				break
 			} else if cmd.ProcessState != nil && cmd.ProcessState.ExitCode() > 0 {
 				t.Fatalf("%v: %s", err, out)
 			}
-			if crashes++; previous != "" {
+			crashes++
+			if previous != "" {
 				if got := fullListing(t, resultOf[printed.Round](t, c, "mirror", "--status", source, target).Snapshot); got != previous && got != want {
 					t.Fatalf("after a crash, the target's snapshot is not whole:\n%s", got)
 				}

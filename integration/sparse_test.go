@@ -154,7 +154,8 @@ func requestsAtMost(t *testing.T, c *harness.Cluster, limit int, what string, do
 	before := osdRequests(t, c)
 	do()
 	n := osdRequests(t, c) - before
-	if t.Logf("%s: %d OSD requests", what, n); n > limit {
+	t.Logf("%s: %d OSD requests", what, n)
+	if n > limit {
 		t.Errorf("%s: want at most %d", what, limit)
 	}
 }

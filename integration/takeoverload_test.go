@@ -63,7 +63,8 @@ func (l *syncLogger) check(t *testing.T, path string, maxErrors int) {
 		if err != nil || n <= last {
 			t.Fatalf("the log has %q after %d", line, last)
 		}
-		if last = n; len(missing) > 0 && missing[0] == n {
+		last = n
+		if len(missing) > 0 && missing[0] == n {
 			missing = missing[1:]
 		}
 	}

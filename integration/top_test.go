@@ -146,7 +146,8 @@ func TestTopCountsWhatJobsDo(t *testing.T) {
 			}
 		}
 	}
-	if scratch.next(); scratch.totals["1005 "+b+" /home"] != nil {
+	scratch.next()
+	if scratch.totals["1005 "+b+" /home"] != nil {
 		t.Errorf("top of /scratch shows /home: %v", scratch.totals)
 	}
 
@@ -190,7 +191,8 @@ func TestTopInATerminal(t *testing.T) {
 	await := func(text string) {
 		for screen.Scan() && !strings.Contains(screen.Text(), text) {
 		}
-		if must(t, screen.Err()); strings.ContainsAny(screen.Text(), "\u009b\u202e") || strings.Contains(screen.Text(), "\x1b[2J") {
+		must(t, screen.Err())
+		if strings.ContainsAny(screen.Text(), "\u009b\u202e") || strings.Contains(screen.Text(), "\x1b[2J") {
 			t.Errorf("a name has reached the terminal: %q", screen.Text())
 		}
 	}
@@ -231,7 +233,8 @@ func TestTopWithAReleasedRankAndMount(t *testing.T) {
 	must(t, os.Mkdir(old+"/d", 0o755))
 	w := watchTop(t, c)
 	must(t, durable(old+"/d", "f", []byte("x")))
-	if w.reach("0 "+old+" /d", "create", 1); !strings.Contains(w.notes, "version 0.1.0 report no bytes: 1") {
+	w.reach("0 "+old+" /d", "create", 1)
+	if !strings.Contains(w.notes, "version 0.1.0 report no bytes: 1") {
 		t.Errorf("notes: %q", w.notes)
 	}
 }

@@ -66,7 +66,8 @@ func wantUsageOfWalk(t *testing.T, c *harness.Cluster, dir, when string) {
 		if err := errors.Join(err, unix.Lstat(path, &st)); err != nil || seen[st.Ino] {
 			return err
 		}
-		if seen[st.Ino] = true; d.IsDir() {
+		seen[st.Ino] = true
+		if d.IsDir() {
 			st.Size = 0
 		}
 		for _, o := range []wire.Owner{wire.UserOwner(st.Uid), wire.GroupOwner(st.Gid)} {
@@ -160,7 +161,8 @@ func TestLongUserQuotas(t *testing.T) {
 			}
 		})
 		bytes, files := written.Load()-32*mib, created.Load()+8-200
-		if t.Logf("overshoot: %d bytes, %d files", bytes, files); bytes > 4*mib || bytes < -mib || files > 2 || files < -8 {
+		t.Logf("overshoot: %d bytes, %d files", bytes, files)
+		if bytes > 4*mib || bytes < -mib || files > 2 || files < -8 {
 			t.Error("the mounts did not stop at the limits")
 		}
 	})

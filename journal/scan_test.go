@@ -25,11 +25,13 @@ func TestScanLosesOnlyTheDamagedFrame(t *testing.T) {
 		log[i] ^= 0x40
 		seen := 0
 		for rec := range Scan(log, 0) {
-			if seen++; int(rec.Seq) == i/FrameBytes(16) {
+			seen++
+			if int(rec.Seq) == i/FrameBytes(16) {
 				t.Fatalf("byte %d: the damaged frame passed", i)
 			}
 		}
-		if log[i] ^= 0x40; seen != 2 {
+		log[i] ^= 0x40
+		if seen != 2 {
 			t.Fatalf("byte %d: %d frames", i, seen)
 		}
 	}

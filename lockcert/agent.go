@@ -42,7 +42,8 @@ func (a *agent) handle(o order) {
 	default:
 		go func() {
 			ans, err := a.perform(o)
-			if ans.ID = o.ID; err != nil {
+			ans.ID = o.ID
+			if err != nil {
 				ans.Err = err.Error()
 			}
 			a.emit(ans)

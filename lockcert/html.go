@@ -93,7 +93,8 @@ func (r *Report) matrixRow(first Result) matrixRow {
 		cell := matrixCell{Word: "not run", Class: "other"}
 		if i := r.find(first.Check, place); i >= 0 {
 			x := &r.Results[i]
-			switch cell.Word = x.word(); {
+			cell.Word = x.word()
+			switch {
 			case x.Status == Pass:
 				cell.Class = "ok"
 			case x.Status == Skip:
@@ -117,7 +118,8 @@ func (r *Report) example(x Result) example {
 			drawn = append(drawn, e)
 		}
 	}
-	if ex.Omitted = len(x.Trace) - len(drawn); len(drawn) == 0 {
+	ex.Omitted = len(x.Trace) - len(drawn)
+	if len(drawn) == 0 {
 		return ex
 	}
 	from, to := timeSpan(drawn)
@@ -131,7 +133,8 @@ func (r *Report) example(x Result) example {
 	for _, e := range drawn {
 		b := bar{Who: "*", Call: e.String(), Mark: e.mark, Open: e.Ret == 0, Instant: e.Call == e.Ret}
 		end := e.Ret
-		if b.Times = ms(e.Call) + " to " + ms(end); b.Open {
+		b.Times = ms(e.Call) + " to " + ms(end)
+		if b.Open {
 			end, b.Times = to, "from "+ms(e.Call)
 		}
 		b.X = min(percent(e.Call), 100-thinnest)

@@ -152,7 +152,8 @@ func (l *launcher) close() error {
 	case <-time.After(limit):
 	}
 	l.stop()
-	if <-l.exited; l.exit != nil {
+	<-l.exited
+	if l.exit != nil {
 		return fmt.Errorf("%s: %w%s", l.h.name, l.exit, &l.said)
 	}
 	return nil

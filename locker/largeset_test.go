@@ -31,7 +31,8 @@ func TestLargeSetIsSortedQuicklyAndHasEachLockOnce(t *testing.T) {
 		t.Fatalf("held: %v, %d locks, %d keys compared", held, set.Len(), asked)
 	}
 	for i := range n {
-		if set.Rd(set.At(i)); set.At(i).Object().Key().Ino != wire.Ino(i+1) || set.Len() != n {
+		set.Rd(set.At(i))
+		if set.At(i).Object().Key().Ino != wire.Ino(i+1) || set.Len() != n {
 			t.Fatalf("lock %d of %d is %v", i, set.Len(), set.At(i))
 		}
 	}

@@ -68,10 +68,12 @@ func TestOperationsBeyondTheCacheReadSingleNames(t *testing.T) {
 			}
 			inos := make([]wire.Ino, files)
 			for i := range inos {
-				if inos[i] = c.create(dirs[i%tc.dirs], fmt.Sprint("f", i)); tc.linked {
+				inos[i] = c.create(dirs[i%tc.dirs], fmt.Sprint("f", i))
+				if tc.linked {
 					c.link(dirs[(i+1)%tc.dirs], fmt.Sprint("l", i), inos[i])
 				}
-				if c.drop(inos[i]); i%100 == 0 {
+				c.drop(inos[i])
+				if i%100 == 0 {
 					c.rest()
 				}
 			}
@@ -150,7 +152,8 @@ func TestRepeatedMissesFetchTheDirectory(t *testing.T) {
 	}
 	w.coldStart()
 	before := w.omapPairs
-	if c.lookup(dir, "f0"); w.omapPairs != before+1 {
+	c.lookup(dir, "f0")
+	if w.omapPairs != before+1 {
 		t.Errorf("the first lookup read %d records", w.omapPairs-before)
 	}
 	before = w.omapReads
@@ -178,13 +181,15 @@ func TestNamesWithOneHashAreBothListed(t *testing.T) {
 			} else { // both names are then in the journal
 				w.r.cache.FlushAll()
 				w.quiet()
-				for w.r.cache.SetLimit(1); w.r.cache.Inode(dir).Dir().Lookup(first) != nil; {
+				w.r.cache.SetLimit(1)
+				for w.r.cache.Inode(dir).Dir().Lookup(first) != nil {
 					c.rest()
 				}
 				w.r.cache.SetLimit(smallCache)
 			}
 			c.drop(c.create(dir, second))
-			switch w.quiet(); between {
+			w.quiet()
+			switch between {
 			case "a flush":
 				w.coldStart()
 				w.fsck("with both names stored")
@@ -260,7 +265,8 @@ func TestEvacuationReadsLinksDirectoriesInPages(t *testing.T) {
 		c.link(dir, fmt.Sprint("l", i), ino)
 		c.drop(ino)
 		c.must(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: fmt.Sprint("f", i)})
-		if c.drop(ino); i%100 == 0 {
+		c.drop(ino)
+		if i%100 == 0 {
 			c.rest()
 		}
 	}
@@ -359,7 +365,8 @@ func TestRandomOperationsBeyondTheCache(t *testing.T) {
 							want = append(want, other.name)
 						}
 					}
-					if slices.Sort(want); !slices.Equal(c.list(n.dir), want) {
+					slices.Sort(want)
+					if !slices.Equal(c.list(n.dir), want) {
 						t.Fatalf("step %d: listed %q, want %q", step, c.list(n.dir), want)
 					}
 				case coin < 5:
@@ -387,7 +394,8 @@ func TestRandomOperationsBeyondTheCache(t *testing.T) {
 				c.drop(ino)
 				c.drop(model[n])
 			}
-			if c.rest(); w.omapReads < 200 {
+			c.rest()
+			if w.omapReads < 200 {
 				t.Errorf("only %d reads: the cache is too large for this test", w.omapReads)
 			}
 			w.fsck("in the end")

@@ -133,7 +133,8 @@ func (r *Rank) Kept() (k Kept) {
 			k.DeletedSnapshots++
 			continue
 		}
-		if k.Snapshots++; k.OldestSnapshot == "" {
+		k.Snapshots++
+		if k.OldestSnapshot == "" {
 			k.OldestSnapshot = path.Join(row.Path, wire.SnapDirName, row.Name)
 		}
 	}

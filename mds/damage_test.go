@@ -43,7 +43,8 @@ func TestAFrozenDirectoryIsPreservedAfterItsMigration(t *testing.T) {
 	u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: dir, Xname: pinXattr, Xval: []byte("1")})
 	w.until("the freeze", func() bool { return w.r.subtrees.Frozen(w.r.cache.Inode(dir).Dir()) })
 	w.step(Event{Kind: Damaged, Dirs: []wire.Ino{dir}})
-	if w.quiet(); !w.r.Damage().Preserving {
+	w.quiet()
+	if !w.r.Damage().Preserving {
 		t.Fatal("the rank reports that it has saved a frozen directory")
 	}
 	rk.lose = nil

@@ -109,7 +109,8 @@ func (s *Snapshots) Read(r wire.SnapRequest, visit func(*wire.SnapEntry) error) 
 		var m wire.SnapReply
 		var err error
 		s.reader.Read(&r, nil, func(e errno.Code, reply wire.SnapReply) {
-			if m = reply; e != errno.OK {
+			m = reply
+			if e != errno.OK {
 				err = errors.New(cmp.Or(m.Reason, fmt.Sprintf("snapshot %d: errno %d", r.ID, e)))
 			}
 		})
@@ -117,7 +118,8 @@ func (s *Snapshots) Read(r wire.SnapRequest, visit func(*wire.SnapEntry) error) 
 			err = visit(&m.Entries[i])
 		}
 		all.Header, all.Unshared = m.Header, append(all.Unshared, m.Unshared...)
-		if r.After = m.Next; err != nil || !m.More {
+		r.After = m.Next
+		if err != nil || !m.More {
 			return all, err
 		}
 	}

@@ -36,7 +36,8 @@ func TestThrottleHoldsTheFloodAndNotItsNeighbour(t *testing.T) {
 		t.Fatalf("%d creates of the flood were accepted", answered)
 	}
 	tid := other.floodCreates(otherDir, 1)
-	if w.quiet(); other.replies[tid] == nil || len(flood.replies) != answered {
+	w.quiet()
+	if other.replies[tid] == nil || len(flood.replies) != answered {
 		t.Errorf("the neighbour's reply is %v, after %d more creates", other.replies[tid], len(flood.replies)-answered)
 	}
 	other.floodCreates(otherDir, 2000)
@@ -75,7 +76,8 @@ func TestFullCacheDelaysTheFloodAndNotItsNeighbour(t *testing.T) {
 		flood.floodCreates(floodDir, 1)
 		w.quiet()
 	}
-	if other.floodCreates(otherDir, 1); other.replies[other.tid] == nil || flood.replies[flood.tid] != nil {
+	other.floodCreates(otherDir, 1)
+	if other.replies[other.tid] == nil || flood.replies[flood.tid] != nil {
 		t.Errorf("the neighbour's reply is %v, and the flood's %v", other.replies[other.tid], flood.replies[flood.tid])
 	}
 }
@@ -96,7 +98,8 @@ func TestParkedRequestsAreLimitedAndResumeInSeveralSteps(t *testing.T) {
 		t.Errorf("%d waits are shown", len(shown))
 	}
 	w.until("all have run", func() bool { return len(woken.Parked) == 0 })
-	if b.stat(file); w.mostWork > MaxStepWork {
+	b.stat(file)
+	if w.mostWork > MaxStepWork {
 		t.Errorf("a step did %d units", w.mostWork)
 	}
 }

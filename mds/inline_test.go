@@ -81,7 +81,8 @@ func TestInterruptedMoveLeavesNoObject(t *testing.T) {
 	clear(creator.caps)
 	creator.send(0, creator.claims(nil))
 	creator.must(wire.Request{Op: wire.OpUnlink, Ino: wire.RootIno, Name: "f"})
-	if w.pass(30e9); firstObject(w, ino) != nil {
+	w.pass(30e9)
+	if firstObject(w, ino) != nil {
 		t.Error("the object has outlived its file")
 	}
 }

@@ -31,7 +31,8 @@ func TestLockCoverage(t *testing.T) {
 		for s, row := range table.Rows {
 			n, by := lockCoverage.Entered(table, locker.State(s))
 			name, reason := fmt.Sprintf("%-8s %-15s", table.Class, row.Name), table.Reserved(locker.State(s))
-			switch rows++; {
+			rows++
+			switch {
 			case n == 0 && reason == "":
 				t.Errorf("%s neither entered nor reserved", name)
 			case n == 0:

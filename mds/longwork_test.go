@@ -69,7 +69,8 @@ func TestManyCapsGoStaleReturnAndCloseInTurns(t *testing.T) {
 	c.msgs = nil
 	c.deliver(&wire.Renew{})
 	w.finishJobs("the renewal")
-	if w.quiet(); c.count(wire.TCapGrant) < s.Caps.Len() || s.Caps.Len() < manyCaps {
+	w.quiet()
+	if c.count(wire.TCapGrant) < s.Caps.Len() || s.Caps.Len() < manyCaps {
 		t.Errorf("%d grants for %d caps", c.count(wire.TCapGrant), s.Caps.Len())
 	}
 
@@ -77,11 +78,13 @@ func TestManyCapsGoStaleReturnAndCloseInTurns(t *testing.T) {
 	c.deliver(&wire.SessionClose{})
 	last := files[manyCaps-1]
 	tid := other.ask(chmodRequest(last))
-	if w.quiet(); other.replies[tid] != nil || c.count(wire.TSessionClosed) > 0 {
+	w.quiet()
+	if other.replies[tid] != nil || c.count(wire.TSessionClosed) > 0 {
 		t.Error("a cap that is not dropped yet does not block, or the session is closed already")
 	}
 	w.finishJobs("the close")
-	if w.quiet(); other.wait(tid).Errno != 0 || c.count(wire.TSessionClosed) != 1 || s.Caps.Len() != 0 ||
+	w.quiet()
+	if other.wait(tid).Errno != 0 || c.count(wire.TSessionClosed) != 1 || s.Caps.Len() != 0 ||
 		len(w.r.cache.Inode(last).Rec.Ranges) != 0 {
 		t.Errorf("%d caps are left; the last file has %v", s.Caps.Len(), w.r.cache.Inode(last).Rec.Ranges)
 	}
@@ -101,7 +104,8 @@ func TestManyCapsAreFencedInTurns(t *testing.T) {
 	}
 	w.tick(30e9)
 	w.finishJobs("the end of the fenced session")
-	if w.r.caps.Check(); s.Caps.Len()+len(w.r.sessions.Fenced()) != 0 {
+	w.r.caps.Check()
+	if s.Caps.Len()+len(w.r.sessions.Fenced()) != 0 {
 		t.Errorf("%d caps of %d fenced sessions are left", s.Caps.Len(), len(w.r.sessions.Fenced()))
 	}
 }
@@ -110,7 +114,8 @@ func TestManyCapsAreShedInTurnsForTheNextProcess(t *testing.T) {
 	w, c, _, files := hoarder(t)
 	c.deliver(&wire.SessionResume{Instance: c.inst, Clean: true, Open: files[:3]})
 	w.finishJobs("the takeover")
-	if w.quiet(); c.count(wire.TSessionResumed) != 1 || w.r.sessions.Get(uint64(c.key)).Caps.Len() > 4 ||
+	w.quiet()
+	if c.count(wire.TSessionResumed) != 1 || w.r.sessions.Get(uint64(c.key)).Caps.Len() > 4 ||
 		w.r.cache.Inode(files[2]).Caps.Len() != 1 {
 		t.Errorf("%d caps are left", w.r.sessions.Get(uint64(c.key)).Caps.Len())
 	}
@@ -141,7 +146,8 @@ func TestManyCapsAndHeldRequestsAreRecoveredInTurns(t *testing.T) {
 	c.deliver(&wire.Reconnect{Instance: c.inst, Last: true})
 	late := other.inject(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "missing"})
 	w.finishJobs("the recovery")
-	if w.quiet(); !c.known || c.count(wire.TCapGrant) < manyCaps || len(other.order) != held+1 || other.order[held] != late {
+	w.quiet()
+	if !c.known || c.count(wire.TCapGrant) < manyCaps || len(other.order) != held+1 || other.order[held] != late {
 		t.Errorf("known: %v, %d grants, %d replies", c.known, c.count(wire.TCapGrant), len(other.order))
 	}
 }
@@ -155,7 +161,8 @@ func TestALongReleaseIsHandledInTurns(t *testing.T) {
 	}
 	others := s.Caps.Len() - manyCaps
 	c.deliver(m)
-	if w.finishJobs("the release"); s.Caps.Len() != others {
+	w.finishJobs("the release")
+	if s.Caps.Len() != others {
 		t.Errorf("%d caps are left, want %d", s.Caps.Len(), others)
 	}
 }
@@ -172,11 +179,13 @@ func TestManyFileLocksAreDroppedInTurns(t *testing.T) {
 	w.quiet()
 	w.mostWork = 0
 	c.deliver(&wire.SessionClose{})
-	if w.quiet(); other.replies[waiting] != nil {
+	w.quiet()
+	if other.replies[waiting] != nil {
 		t.Error("the last lock was dropped in the first turn")
 	}
 	w.finishJobs("the close")
-	if w.quiet(); other.wait(waiting).Errno != 0 || w.r.locks.Files() != 1 {
+	w.quiet()
+	if other.wait(waiting).Errno != 0 || w.r.locks.Files() != 1 {
 		t.Errorf("%d files are locked; want the one that the other client waited for", w.r.locks.Files())
 	}
 }
@@ -222,10 +231,12 @@ func TestRecoveringRankLimitsWhatItHolds(t *testing.T) {
 	w.step(Event{Kind: SessionGone, Session: a.key})
 	w.until("reconnect", func() bool { return w.r.State() == clustermap.RankReconnect })
 	first := a.tid + 1
-	if flood(a, 0); a.replies[first] != nil || a.replies[a.tid] == nil || a.replies[a.tid].Errno != uint32(errno.EBUSY) {
+	flood(a, 0)
+	if a.replies[first] != nil || a.replies[a.tid] == nil || a.replies[a.tid].Errno != uint32(errno.EBUSY) {
 		t.Errorf("the first new request got %+v, and the last %+v", a.replies[first], a.replies[a.tid])
 	}
-	if flood(b, wire.ReqReplay); !b.evicted || a.evicted {
+	flood(b, wire.ReqReplay)
+	if !b.evicted || a.evicted {
 		t.Errorf("evicted for resent requests: %v; for new ones: %v", b.evicted, a.evicted)
 	}
 }
@@ -250,7 +261,8 @@ func TestCapsOnADeepChainAreReclaimedWithFewReads(t *testing.T) {
 	for _, ev := range w.inbox {
 		w.step(ev)
 	}
-	for w.inbox, w.indexOps = nil, 0; len(w.ops) > 0; {
+	w.inbox, w.indexOps = nil, 0
+	for len(w.ops) > 0 {
 		w.endOp(0) // every read takes equally long
 	}
 	w.until("active", w.r.env.Active)

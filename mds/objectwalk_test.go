@@ -69,7 +69,8 @@ func TestLargePurgeDelaysNoOther(t *testing.T) {
 		w.until("the large purge", func() bool { return w.dataOps > 1 })
 		c.drop(small)
 		w.until("the small purge", func() bool { return w.store[wire.DataObject(2, small, 0)] == nil })
-		if t.Logf("behind %d objects: purged after %d requests", objects, w.dataOps); w.dataOps > 5*purge.MaxInFlight {
+		t.Logf("behind %d objects: purged after %d requests", objects, w.dataOps)
+		if w.dataOps > 5*purge.MaxInFlight {
 			t.Error("the small file had to wait")
 		}
 		w.quiet()

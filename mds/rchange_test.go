@@ -119,7 +119,8 @@ func TestRchangeCountsFragmentsOfOtherRanks(t *testing.T) {
 	}
 	w.wantMoved("creates", "/xy")
 	w.set(w.dirs["y"], "ceph.dir.pin.shared", "1")
-	if w.rk.rest(); w.rk.away(w.dirs["y"]) == 0 {
+	w.rk.rest()
+	if w.rk.away(w.dirs["y"]) == 0 {
 		t.Fatal("no fragment has migrated")
 	}
 	w.moved()

@@ -84,7 +84,8 @@ func (r recoveryHost) OpenJournal() {
 func (r recoveryHost) FinishTruncations(done func()) { r.ops.RedoTruncations(done) }
 
 func (r recoveryHost) Enter(state clustermap.RankState) {
-	switch r.setState(state); state {
+	r.setState(state)
+	switch state {
 	case clustermap.RankReconnect:
 		for _, rank := range r.migrator.Hooks.Unresolved() {
 			r.peerUp(rank)

@@ -24,11 +24,13 @@ func TestNoWatermarkDuringClientReplay(t *testing.T) {
 	}
 	w.r.env.State = clustermap.RankClientReplay
 	w.r.sessions.NoteUnsafe(s, 100, pos)
-	if w.r.sessions.SendSafe(); marked() {
+	w.r.sessions.SendSafe()
+	if marked() {
 		t.Fatal("a watermark was sent")
 	}
 	w.r.env.State = clustermap.RankActive
-	if w.r.sessions.Activate(); !marked() {
+	w.r.sessions.Activate()
+	if !marked() {
 		t.Error("the active rank does not send it")
 	}
 }

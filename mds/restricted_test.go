@@ -231,7 +231,8 @@ func TestReadOnlyKeyChangesNothing(t *testing.T) {
 	file := admin.create(root, "f")
 	before := admin.stat(file)
 	for _, m := range everyOperation(file) {
-		if m.Want = caps.FileWr; m.Op.Mutates() || m.Op == wire.OpAtime || m.Op == wire.OpOpen {
+		m.Want = caps.FileWr
+		if m.Op.Mutates() || m.Op == wire.OpAtime || m.Op == wire.OpOpen {
 			c.fails(m, eROFS)
 		}
 	}

@@ -73,7 +73,8 @@ func TestSalvageKeepsEntriesAfterAGap(t *testing.T) {
 			t.Errorf("want %q and no index entry in:\n%s", want, text)
 		}
 	}
-	if w.restart(); !slices.Equal(c.list(dir), []string{"first", "fourth", "third"}) {
+	w.restart()
+	if !slices.Equal(c.list(dir), []string{"first", "fourth", "third"}) {
 		t.Errorf("the directory has %q", c.list(dir))
 	}
 }
@@ -126,13 +127,15 @@ func TestSalvageWithoutHeaderLosesNothing(t *testing.T) {
 		w.quiet()
 		want := w.tree()
 		w.crash()
-		if w.store[w.journalHead()].Data[0] ^= 0x80; seed%2 == 0 {
+		w.store[w.journalHead()].Data[0] ^= 0x80
+		if seed%2 == 0 {
 			delete(w.store, w.journalHead())
 		}
 		if text := w.salvage(w.view()); strings.Contains(text, "\n") {
 			t.Errorf("seed %d:\n%s", seed, text)
 		}
-		if w.restart(); w.tree() != want {
+		w.restart()
+		if w.tree() != want {
 			t.Errorf("seed %d: got\n%s\nwant\n%s", seed, w.tree(), want)
 		}
 	}
@@ -148,7 +151,8 @@ func TestSalvageBringsNoRemovedNameBack(t *testing.T) {
 	w.crash()
 	w.spoilEntry("victim")
 	w.salvage(w.view())
-	if w.restart(); !slices.Equal(c.list(root), []string{"a", "b", "victim"}) {
+	w.restart()
+	if !slices.Equal(c.list(root), []string{"a", "b", "victim"}) {
 		t.Errorf("the root has %q", c.list(root))
 	}
 }

@@ -68,7 +68,8 @@ func (s *besideScene) repair(how int64) (found string, refused bool) {
 	if refused {
 		s.stopAll()
 		more, mended := RepairStore(s.t, s.w[0].view(), filepath.Join(s.t.TempDir(), "undo"))
-		if lines = append(lines, more...); !mended {
+		lines = append(lines, more...)
+		if !mended {
 			s.t.Fatalf("not repaired:\n%s", strings.Join(lines, "\n"))
 		}
 	}
@@ -133,7 +134,8 @@ func TestAJournalIsRepairedWhileTheOtherRanksWork(t *testing.T) {
 		s.down.write(data, 0, []byte("data"))
 		stored := s.storedFiles("kept")
 		found, refused := s.repair(seed / 3 % 3)
-		if t.Log(found); refused || len(s.worked) == 0 {
+		t.Log(found)
+		if refused || len(s.worked) == 0 {
 			t.Fatalf("refused: %v, after %d operations of other ranks", refused, len(s.worked))
 		}
 		s.verify(append(stored, last))

@@ -47,7 +47,8 @@ func (r *Rank) fromClient(ev *Event) {
 		if m.Op == wire.OpUnlinkUnused {
 			m.Op = wire.OpUnlink
 		}
-		switch m.Tid = wire.Tid(ev.Tid); {
+		m.Tid = wire.Tid(ev.Tid)
+		switch {
 		case s == nil || s.Ending():
 			r.sessions.NoSession(id, ev.Tid)
 		case r.env.Active():

@@ -109,10 +109,12 @@ func TestRegionsFollowClaims(t *testing.T) {
 
 	claim(c2, 100, 110)
 	c1.mute = true
-	if claim(c2, 50, 110); c2.caps[ino].bits.Has(caps.FileWr) {
+	claim(c2, 50, 110)
+	if c2.caps[ino].bits.Has(caps.FileWr) {
 		t.Fatal("c2 may write where c1 buffers")
 	}
-	if w.pass(30e9); c1.gone == "" || !c2.caps[ino].bits.Has(caps.FileWr|caps.FileBuffer) {
+	w.pass(30e9)
+	if c1.gone == "" || !c2.caps[ino].bits.Has(caps.FileWr|caps.FileBuffer) {
 		t.Fatalf("c1 evicted: %q; c2 has %v", c1.gone, c2.caps[ino].bits)
 	}
 }

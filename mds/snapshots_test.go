@@ -63,19 +63,22 @@ func TestRestingDirectoriesAreStoredAheadOfASnapshot(t *testing.T) {
 		for i := range 12 {
 			u.create(busy, fmt.Sprint(prefix, i))
 			w.tick(1e9)
-			if rk.quiet(); !dirty(busy) {
+			rk.quiet()
+			if !dirty(busy) {
 				t.Fatal("a directory that keeps changing is stored")
 			}
 		}
 	}
-	if work("a"); !dirty(resting) {
+	work("a")
+	if !dirty(resting) {
 		t.Error("it is stored in a cluster without snapshots")
 	}
 	rk.fsmap = rk.fsmap.Clone()
 	rk.fsmap.Epoch++
 	rk.fsmap.Snapshots = true
 	w.step(Event{Kind: Maps, FSMap: rk.fsmap})
-	if work("b"); dirty(resting) {
+	work("b")
+	if dirty(resting) {
 		t.Error("it is not stored")
 	}
 }

@@ -119,7 +119,8 @@ func TestColdSuccessorSearchesOnceForTheCapsOfADirectory(t *testing.T) {
 	w.fillJournal(c)
 	w.crash()
 	w.indexOps = 0
-	if w.restart(); w.indexOps > 5 || w.r.cache.NumCaps() < len(files) {
+	w.restart()
+	if w.indexOps > 5 || w.r.cache.NumCaps() < len(files) {
 		t.Errorf("%d reads of the index restored %d caps", w.indexOps, w.r.cache.NumCaps())
 	}
 }
@@ -187,11 +188,13 @@ func TestStandbyKeepsToItsBudget(t *testing.T) {
 	w.fillJournal(c)
 	want := w.tree()
 	w.crash()
-	if w.nextLife(); w.r.cache.Used() > small.CacheBytes || w.cleanRecords == 0 {
+	w.nextLife()
+	if w.r.cache.Used() > small.CacheBytes || w.cleanRecords == 0 {
 		t.Errorf("the standby kept %d clean records in %d bytes", w.cleanRecords, w.r.cache.Used())
 	}
 	w.crash()
-	if w.restart(); w.tree() != want {
+	w.restart()
+	if w.tree() != want {
 		t.Errorf("after the failover:\n%s\nwant\n%s", w.tree(), want)
 	}
 }
@@ -250,7 +253,8 @@ func TestStandbyStartsOver(t *testing.T) {
 		meanwhile(w, c)
 		w.standby = paused
 		w.crash()
-		if w.restart(); !slices.Equal(c.list(dir), []string{"f1", "f2"}) {
+		w.restart()
+		if !slices.Equal(c.list(dir), []string{"f1", "f2"}) {
 			t.Errorf("%s: the directory has %q", name, c.list(dir))
 		}
 		if n := paused.Overtaken(); (n > 0) != (name == "trimmed") {
@@ -277,7 +281,8 @@ func TestStandbyFollowsEditsOfLargeLists(t *testing.T) {
 		}
 		w.quiet()
 		w.crash()
-		if w.restart(); len(w.r.cache.Inode(f).Rec.Xattrs) != 6 {
+		w.restart()
+		if len(w.r.cache.Inode(f).Rec.Xattrs) != 6 {
 			t.Errorf("late %v: %d xattrs", late, len(w.r.cache.Inode(f).Rec.Xattrs))
 		}
 	}
@@ -293,7 +298,8 @@ func TestWarmSuccessorRecoversTheSizeOfADeadWriter(t *testing.T) {
 	w.write(wire.DataObject(w.cfg.DataPool, f, 0), 0, []byte("hello"))
 	writer.gone = true
 	w.crash()
-	if w.restart(); reader.stat(f).Size != 5 {
+	w.restart()
+	if reader.stat(f).Size != 5 {
 		t.Errorf("size %d", reader.stat(f).Size)
 	}
 }
@@ -321,7 +327,8 @@ func TestGrantsOfIdleCapsFollowInTheBackground(t *testing.T) {
 	}
 	c.post(0, &wire.CapUpdate{Ino: files[9], CapID: old.ID, Retained: old.Pending, Wanted: caps.FileRd})
 	other.must(&wire.Request{Op: wire.OpSetxattr, Ino: files[8], Xname: "user.x", Xval: []byte("1")})
-	if granted(); c.caps[files[9]] == nil || c.caps[files[8]] == nil {
+	granted()
+	if c.caps[files[9]] == nil || c.caps[files[8]] == nil {
 		t.Errorf("an update and a revoke left the caps %v and %v", c.caps[files[9]], c.caps[files[8]])
 	}
 	for range 4 {

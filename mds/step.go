@@ -104,7 +104,8 @@ func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 	if osds != nil {
 		r.sessions.EvictBlocklisted()
 	}
-	if r.log.Resize(r.env.OSDMap, r.env.FSMap); fs == nil {
+	r.log.Resize(r.env.OSDMap, r.env.FSMap)
+	if fs == nil {
 		return
 	}
 	if alone && r.env.HadOthers() && r.env.Active() {

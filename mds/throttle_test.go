@@ -30,7 +30,8 @@ func (c *client) updateUntilHeld(ino wire.Ino, run func()) wire.Tid {
 	c.w.t.Helper()
 	for range 5000 {
 		tid := c.ask(chmodRequest(ino))
-		if run(); c.replies[tid] == nil {
+		run()
+		if c.replies[tid] == nil {
 			return tid
 		}
 	}
@@ -93,7 +94,8 @@ func TestUpdatesWaitForStalledDirfragWrites(t *testing.T) {
 		}
 		w.mustReportThrottling(request.WaitUntrimmed, "object")
 		unlink := a.ask(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: "other"})
-		if run(); a.replies[unlink] == nil {
+		run()
+		if a.replies[unlink] == nil {
 			t.Error("an unlink, which frees space, waits too")
 		}
 		w.ops = stalled
@@ -152,7 +154,8 @@ func TestStalledJournalEvictsNobody(t *testing.T) {
 				t.Fatal("a client was evicted in the grace period")
 			}
 			pass(20)
-			if a.wait(tid); b.evicted == answers {
+			a.wait(tid)
+			if b.evicted == answers {
 				t.Errorf("after the stall: answers %v, evicted %v", answers, b.evicted)
 			}
 		}
@@ -166,7 +169,8 @@ func TestMissingNamesStayWithinTheCache(t *testing.T) {
 		var most int64
 		for i := range 5000 {
 			b.lookup(dir, fmt.Sprintf("%0200d", i))
-			if most = max(most, w.r.cache.Used()); i%50 == 0 {
+			most = max(most, w.r.cache.Used())
+			if i%50 == 0 {
 				w.tick(recall.IntervalNs)
 			}
 		}

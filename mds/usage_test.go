@@ -71,14 +71,16 @@ func TestUsageShowsAWaitInEachWindowThatItLasts(t *testing.T) {
 	waiting := b.ask(flockOf(file, 2, wire.LockWrite))
 	w.quiet()
 	for i, want := range []usage.Counts{{Waits: 1}, {}, {Ops: 1}} {
-		if w.tick(1e9); want.Ops == 1 {
+		w.tick(1e9)
+		if want.Ops == 1 {
 			a.must(flockOf(file, 1, wire.LockUnlock))
 			b.wait(waiting)
 			w.tick(1e9)
 		}
 		watch.Cut()
 		got := rowsOf(watch.Take())["2 /"]
-		if want.WaitNs = got.WaitNs; got != want || got.WaitNs/1e8 != 10 {
+		want.WaitNs = got.WaitNs
+		if got != want || got.WaitNs/1e8 != 10 {
 			t.Errorf("window %d: %+v", i, got)
 		}
 	}
@@ -102,7 +104,8 @@ func TestWatchingChangesNoEffect(t *testing.T) {
 			b.must(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: "f"})
 			if watched {
 				w.r.LongWaits()
-				if watch.Cut(); len(watch.Take().Actors) != 2 {
+				watch.Cut()
+				if len(watch.Take().Actors) != 2 {
 					t.Fatal("the watch has missed a client")
 				}
 			}

@@ -36,7 +36,8 @@ func TestVersionLocksShowInLocksAndWhy(t *testing.T) {
 	}) {
 		t.Errorf("locks: %+v", info.Locks)
 	}
-	if arrive(); c.wait(tid).Errno != 0 {
+	arrive()
+	if c.wait(tid).Errno != 0 {
 		t.Error("the chmod failed")
 	}
 	w.rk.crash = nil

@@ -95,7 +95,8 @@ func (p *poolPlan) readPG(id wire.PGID) {
 	p.bytes += pg.bytes
 	for _, osd := range pg.at {
 		if l := p.byID[osd]; l != nil {
-			if l.bytes += pg.bytes; p.movable == nil || p.movable(id, osd) {
+			l.bytes += pg.bytes
+			if p.movable == nil || p.movable(id, osd) {
 				l.pgs, l.smallest = append(l.pgs, pg), min(l.smallest, pg.bytes)
 			}
 		}

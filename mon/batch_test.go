@@ -46,7 +46,8 @@ func TestRandomBatchesKeepTheRulesAndTheOldMap(t *testing.T) {
 			level := wire.Level2 + wire.Level(rng.IntN(2))
 			changes, _ := history.Between(followers[level].Epoch, s.OSD.Epoch)
 			m, err := followers[level].ApplyDelta(s.OSD.EncodeChanges(changes, level))
-			if followers[level] = m; err != nil || !m.Equal(s.OSD) {
+			followers[level] = m
+			if err != nil || !m.Equal(s.OSD) {
 				t.Fatalf("seed %d: a follower of level %d has another map: %v", seed, level, err)
 			}
 		}
@@ -84,7 +85,8 @@ func TestUpgradedMonitorsProposeNothingNewUntilFinalized(t *testing.T) {
 			g.boot(id, 1, int(g.s.OSD.Epoch))
 		}
 		g.held = false
-		if g.commit(); g.did("changes of OSDs and PGs") != finalized {
+		g.commit()
+		if g.did("changes of OSDs and PGs") != finalized {
 			t.Errorf("finalized is %v, and the log has %s", finalized, strings.Join(g.log, "; "))
 		}
 		g.run("mon finalize")

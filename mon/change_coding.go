@@ -86,7 +86,8 @@ func parseCoding(c *clustermap.Coding, setting, value string) error {
 		data, parity, _ := strings.Cut(value, "+")
 		k, dataErr := strconv.ParseUint(data, 10, 8)
 		m, parityErr := strconv.ParseUint(parity, 10, 8)
-		if c.K, c.M, c.Off = int(k), int(m), false; dataErr != nil || parityErr != nil || !c.Valid() {
+		c.K, c.M, c.Off = int(k), int(m), false
+		if dataErr != nil || parityErr != nil || !c.Valid() {
 			return fmt.Errorf("ec is off or K+M, such as 4+2, with %d to %d data shards and 1 to %d parity shards, not %q",
 				clustermap.MinDataShards, clustermap.MaxDataShards, clustermap.MaxParityShards, value)
 		}

@@ -46,7 +46,8 @@ func TestSuccessorLearnsWhenASilentHoldersLeaseBegan(t *testing.T) {
 	g := withStandby(t)
 	for silent := second; silent <= 8*second; silent += second {
 		g.pass(second, 0, 1, 2)
-		if g.beacon("b", 2, 1, clustermap.RankBoot); silent < 3*second {
+		g.beacon("b", 2, 1, clustermap.RankBoot)
+		if silent < 3*second {
 			continue
 		}
 		if age := g.formerLeaseAge("b", 2); age != silent {

@@ -47,7 +47,8 @@ func TestChangesBecomeEvents(t *testing.T) {
 	mds := func(name string) clustermap.DaemonInfo {
 		return clustermap.DaemonInfo{Name: name, Instance: inst(wire.KindMDS, int(name[0]), 1), Addr: name + ":1"}
 	}
-	if h.expect(&OSDDown{ID: 0, Instance: osd(0), Reason: "silent"}); h.s.Events != nil {
+	h.expect(&OSDDown{ID: 0, Instance: osd(0), Reason: "silent"})
+	if h.s.Events != nil {
 		t.Fatal("there is a log before the upgrade is finalized")
 	}
 	h.expect(&Finalize{})

@@ -70,7 +70,8 @@ func moveReplica(m *clustermap.OSDMap, pg wire.PGID, from, to wire.OSDID) (off, 
 			move.From = ex.From
 		}
 		if ex.From == int32(to) {
-			if off = append(off, ex); ex.To != int32(from) {
+			off = append(off, ex)
+			if ex.To != int32(from) {
 				move.To = ex.To
 			}
 		}

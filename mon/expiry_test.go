@@ -72,7 +72,8 @@ func TestFencesOutlastARankThatIsDown(t *testing.T) {
 	mds := inst(wire.KindMDS, 1, 1)
 	g.force(&MDSAssign{Daemon: clustermap.DaemonInfo{Name: "a", Instance: mds}},
 		&MDSState{Instance: mds, State: clustermap.RankActive}, &MDSFail{Instance: mds})
-	if g.passHours(100, wire.Level3); !g.s.OSD.IsBlocklisted(mds) {
+	g.passHours(100, wire.Level3)
+	if !g.s.OSD.IsBlocklisted(mds) {
 		t.Error("an entry expired before the rank's journal was replayed")
 	}
 }

@@ -44,7 +44,8 @@ func (l *Leader) decideBalance() {
 		if l.set.BalanceWait == 0 || l.isCold() || l.now-l.balanceAt < l.set.BalanceWait {
 			return
 		}
-		if l.balanceAt = l.now; !l.mayBalance() {
+		l.balanceAt = l.now
+		if !l.mayBalance() {
 			return
 		}
 		l.round = l.newRound()
@@ -53,7 +54,8 @@ func (l *Leader) decideBalance() {
 	case r.placements != index.placements || !index.allAtRest():
 		l.round = nil
 	case r.run(balanceBudget):
-		if l.round = nil; len(r.off)+len(r.on) > 0 && !r.unreported {
+		l.round = nil
+		if len(r.off)+len(r.on) > 0 && !r.unreported {
 			l.decideOnce("balance", &Except{Off: r.off, On: r.on})
 		}
 	}

@@ -12,7 +12,8 @@ import (
 func (l *Leader) chooseFollowed(d *mdsLife, m *wire.MDSBeacon) {
 	w, fs := &l.mdss, l.state.FS
 	_, _, holds := fs.Holder(m.Instance)
-	if d.follows, d.canFollow = 0, m.CanFollow && !holds; !d.canFollow {
+	d.follows, d.canFollow = 0, m.CanFollow && !holds
+	if !d.canFollow {
 		return
 	}
 	for _, r := range append([]wire.Rank{m.Follows - 1}, sortedKeys(fs.Ranks)...) {

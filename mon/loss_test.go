@@ -31,10 +31,12 @@ func TestAGivenUpPGIsClosedUntilItsLossesAreMarked(t *testing.T) {
 	older.Level = wire.Level3
 	w.refuses(EOPNOTSUPP, older)
 
-	if w.do(&PGsReopen{UpTo: before.Epoch}); !w.s.OSD.Closed(pg0) {
+	w.do(&PGsReopen{UpTo: before.Epoch})
+	if !w.s.OSD.Closed(pg0) {
 		t.Error("a repair that began before the loss has reopened the PG")
 	}
-	if w.do(&PGsReopen{UpTo: closed.Epoch}); w.s.OSD.Closed(pg0) || !w.s.OSD.HadLoss(pg0) {
+	w.do(&PGsReopen{UpTo: closed.Epoch})
+	if w.s.OSD.Closed(pg0) || !w.s.OSD.HadLoss(pg0) {
 		t.Errorf("after the repair: %+v", w.s.OSD.Losses)
 	}
 }

@@ -83,7 +83,8 @@ func (l *Leader) mayFollow(d *mdsLife, holder clustermap.DaemonInfo) bool {
 	}
 	load, elsewhere := l.ranksByHost(), false
 	for _, other := range l.mdss.daemons {
-		if elsewhere = elsewhere || other.info.Host() != holder.Host(); other.follows != 0 {
+		elsewhere = elsewhere || other.info.Host() != holder.Host()
+		if other.follows != 0 {
 			load[other.info.Host()]++
 		}
 	}

@@ -52,7 +52,8 @@ func (f *mdsFleet) run(seconds int) {
 			f.now += second / int64(len(daemons))
 			m.Seq++
 			ack := f.send(*m)
-			if m.Rank, m.Follows = ack.Rank, ack.Follow; ack.Rank != wire.NoRank {
+			m.Rank, m.Follows = ack.Rank, ack.Follow
+			if ack.Rank != wire.NoRank {
 				m.State = uint8(clustermap.RankActive)
 			}
 			if ack.Yield {
@@ -102,10 +103,12 @@ func TestRanksAndFollowersSpreadOverServers(t *testing.T) {
 		}
 		f.start(server, server+"+2")
 		f.yields = 0
-		if f.run(20); f.yields != 0 {
+		f.run(20)
+		if f.yields != 0 {
 			t.Errorf("a rank moved as soon as server %s was back", server)
 		}
-		if f.run(100); f.servers() != "abc" || f.yields != 1 {
+		f.run(100)
+		if f.servers() != "abc" || f.yields != 1 {
 			t.Fatalf("after the return of server %s and %d moves, the ranks are on %s", server, f.yields, f.servers())
 		}
 	}
@@ -122,7 +125,8 @@ func TestRankAvoidsTheServerThatFellSilent(t *testing.T) {
 	f.run(5)
 	sibling := f.daemons[2].Instance
 	f.switchOff("a")
-	if f.run(6); f.servers() != "bb" || f.s.OSD.IsBlocklisted(sibling) {
+	f.run(6)
+	if f.servers() != "bb" || f.s.OSD.IsBlocklisted(sibling) {
 		t.Errorf("the ranks are on %q, or a+2 was given one and fenced", f.servers())
 	}
 }

@@ -15,12 +15,14 @@ func TestNotesSayWhyAnOSDIsDown(t *testing.T) {
 	}
 	g.s.Policy = nil
 	g.l = NewLeader(Defaults(), g.now, g.s, false)
-	if note(wire.OSDNote{Instance: osd, Host: "node2"}); g.s.Notes != nil {
+	note(wire.OSDNote{Instance: osd, Host: "node2"})
+	if g.s.Notes != nil {
 		t.Fatal("a note is stored before the upgrade is finalized")
 	}
 	g.command("mon", "finalize")
 	note(wire.OSDNote{Instance: osd, Host: "node2", Device: "/dev/sdb"})
-	if note(wire.OSDNote{Reason: "a second process"}); g.s.noteOf(2).StartError != "" {
+	note(wire.OSDNote{Reason: "a second process"})
+	if g.s.noteOf(2).StartError != "" {
 		t.Error("a failed start counts while the OSD runs")
 	}
 	note(wire.OSDNote{Instance: inst(wire.KindOSD, 2, 7), Reason: "of another instance"})
@@ -30,7 +32,8 @@ func TestNotesSayWhyAnOSDIsDown(t *testing.T) {
 	failed := wire.OSDNote{Reason: strings.Repeat("x", 1000)}
 	note(failed)
 	changes := len(g.log)
-	if note(failed); len(g.log) != changes {
+	note(failed)
+	if len(g.log) != changes {
 		t.Errorf("a repeated note is a change: %q", g.log[changes:])
 	}
 	restored, err := DecodeState(g.s.Encode())

@@ -127,7 +127,8 @@ func (x *pgIndex) survey() {
 	rest := max(len(x.unsurveyed)-surveyBudget, 0)
 	for _, pg := range x.unsurveyed[rest:] {
 		cfg, exists := x.m.PGs[pg]
-		if x.surveys++; !exists || atRest(x.m, pg, cfg) == nil {
+		x.surveys++
+		if !exists || atRest(x.m, pg, cfg) == nil {
 			continue
 		}
 		x.unsettled.set(pg, true)

@@ -139,11 +139,13 @@ func TestMetadataGoesToSSDsUnlessAnAdministratorChose(t *testing.T) {
 		t.Errorf("%d metadata PGs are on hard disks", n)
 	}
 	g.run("pool set meta class none")
-	if g.converge(0); onHDD(g) == 0 {
+	g.converge(0)
+	if onHDD(g) == 0 {
 		t.Error("the monitors overrode `class none`")
 	}
 	g.run("pool set meta class ssd")
-	if g.converge(0); onHDD(g) != 0 {
+	g.converge(0)
+	if onHDD(g) != 0 {
 		t.Error("`class ssd` left metadata on hard disks")
 	}
 	if g = racked(t, true, "/hdd", "/hdd", "/hdd", "/ssd", "/ssd"); g.did("place pool") {
@@ -167,7 +169,8 @@ func TestPlacementThatCannotWorkIsRefused(t *testing.T) {
 		}
 	}
 	g.run("osd crush move 7 rack=c")
-	if g.converge(20 << 30); g.s.OSD.RuleOf(DataPool).Domain() != crush.Host {
+	g.converge(20 << 30)
+	if g.s.OSD.RuleOf(DataPool).Domain() != crush.Host {
 		t.Error("the data was spread over racks that cannot hold it")
 	}
 }

@@ -49,7 +49,8 @@ func (ls *rankLeases) update(fs *clustermap.FSMap, cutoff int64) {
 		if lease.began >= cutoff {
 			continue
 		}
-		if delete(ls.recent, i); lease.rank != wire.NoRank {
+		delete(ls.recent, i)
+		if lease.rank != wire.NoRank {
 			ls.older[lease.rank] = max(ls.older[lease.rank], lease.began)
 		}
 	}

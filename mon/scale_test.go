@@ -22,7 +22,8 @@ func TestOSDsGetAboutAHundredPGs(t *testing.T) {
 func TestLargeClusterFillsEvenlyAndRecoversInFewEpochs(t *testing.T) {
 	c := newSite(t, 10, DataPGsFor(100))
 	before := c.fullAt()
-	if c.settle(120 * second); c.fullAt() < 92 || before > 85 {
+	c.settle(120 * second)
+	if c.fullAt() < 92 || before > 85 {
 		t.Errorf("full at %.1f %%, and at %.1f %% before balancing", c.fullAt(), before)
 	}
 	c.cost = cost{}
@@ -32,7 +33,8 @@ func TestLargeClusterFillsEvenlyAndRecoversInFewEpochs(t *testing.T) {
 	}
 	surveys := c.l.index.surveys
 	c.step(Message{Msg: new(siteBoot(5, 3))})
-	if c.settle(second); c.l.index.surveys-surveys > 300 {
+	c.settle(second)
+	if c.l.index.surveys-surveys > 300 {
 		t.Errorf("the restart of an OSD with 80 PGs made the leader place %d", c.l.index.surveys-surveys)
 	}
 }
@@ -42,7 +44,8 @@ func TestBalancerWorksInBoundedTurns(t *testing.T) {
 	b := newBalancer(c.s.OSD, c.l.weightOf, c.l.toleranceFor, balanceMoves)
 	const budget = 10_000
 	for done, last := false, 0; !done; last = b.work {
-		if done = b.run(budget); b.work-last > 2*budget {
+		done = b.run(budget)
+		if b.work-last > 2*budget {
 			t.Fatalf("a turn did %d units of work", b.work-last)
 		}
 	}
@@ -98,7 +101,8 @@ func BenchmarkSite(b *testing.B) {
 			file, stored := mapfile.Log{Path: filepath.Join(b.TempDir(), mapfile.Name)}, 0
 			c.onEpoch = func(m *clustermap.OSDMap) {
 				n, err := file.Store(mapfile.Copy{OSD: m, FS: c.s.FS})
-				if stored += n; err != nil {
+				stored += n
+				if err != nil {
 					b.Fatal(err)
 				}
 			}

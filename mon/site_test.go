@@ -87,7 +87,8 @@ func newSite(tb testing.TB, hosts int, pgs uint32) *site {
 	}
 	mean := 0.7 * diskBytes * float64(hosts*disksPerHost) / 3 / float64(pgs)
 	for _, pg := range c.s.OSD.PGIDs() {
-		if c.bytes[pg] = balanceFloor; pg.Pool == DataPool {
+		c.bytes[pg] = balanceFloor
+		if pg.Pool == DataPool {
 			c.bytes[pg] = mean * (1 + c.rng.NormFloat64()/math.Sqrt(mean/objectBytes))
 		}
 		c.account(pg, c.s.OSD.PGs[pg], 1)
@@ -205,7 +206,8 @@ func (c *site) propose(pg wire.PGID) {
 // advance lets a tick pass, or half a minute while nothing is about to happen.
 func (c *site) advance() {
 	quiet := c.now-c.changed > 3*second && c.l.batcher.due > c.now+30*second && c.l.round == nil && len(c.l.index.unsurveyed) == 0
-	if c.now += tick; quiet {
+	c.now += tick
+	if quiet {
 		c.now += 30*second - tick
 	}
 	for _, pg := range c.moving.sorted() {

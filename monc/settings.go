@@ -21,7 +21,8 @@ func (s *settingsState) take(next *wire.Settings) {
 	if next == nil || slices.Equal(next.All(), s.current.All()) {
 		return
 	}
-	if s.current = next; s.changed != nil {
+	s.current = next
+	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil
 	}

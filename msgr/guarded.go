@@ -98,7 +98,8 @@ func (g *Guarded) Write(b []byte) (int, error) {
 	}
 	for done := 0; done < len(b); {
 		n, err := g.tls.write([][]byte{b[done:]})
-		if done += n; err != nil {
+		done += n
+		if err != nil {
 			return done, err
 		}
 	}

@@ -74,7 +74,8 @@ func (q *op) moveTo(l *line) {
 	if q.line != nil {
 		q.line.load -= q.bytes
 	}
-	if q.line = l; l != nil {
+	q.line = l
+	if l != nil {
 		l.load += q.bytes
 	}
 }

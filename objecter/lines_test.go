@@ -45,7 +45,8 @@ func TestSpaceDoesNotNeedTheObjectersLock(t *testing.T) {
 	var c Claim
 	obj := wire.ObjectID{Pool: 1, Name: "x"}
 	o.Space(obj, 10, 100)
-	if o.Charge(&c, obj, 10); len(c.accounts) != 2 || c.Bytes() != 10 {
+	o.Charge(&c, obj, 10)
+	if len(c.accounts) != 2 || c.Bytes() != 10 {
 		t.Errorf("claim %+v", c)
 	}
 	o.Release(&c)

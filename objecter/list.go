@@ -95,7 +95,8 @@ func (l *listing) ask(indexes []uint64, perPG uint32) []listAnswer {
 	for i, from := range indexes {
 		a := &answers[i]
 		l.o.submit(wire.DataObject(l.pool, l.ino, from), wire.ListObjects(from, l.to, perPG), l.opt, func(r Result, err error) {
-			if a.errno, a.err = r.Errno, err; !a.failed() {
+			a.errno, a.err = r.Errno, err
+			if !a.failed() {
 				a.ObjListing, a.err = wire.DecodeListing(r.Ops, from, l.to)
 			}
 			wg.Done()

@@ -44,7 +44,8 @@ func (b *outbox) send(c *msgr.Conn) (refused []*op, err error) {
 	done := 0
 	for ; done < len(b.taken); done++ {
 		e := b.taken[done].send(c)
-		if err = errors.Join(err, e); errors.Is(e, msgr.ErrFull) || errors.Is(e, msgr.ErrClosed) {
+		err = errors.Join(err, e)
+		if errors.Is(e, msgr.ErrFull) || errors.Is(e, msgr.ErrClosed) {
 			break
 		} else if e != nil {
 			refused = append(refused, b.taken[done].q)
@@ -89,7 +90,8 @@ func newOp(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done func(Result, e
 		s.DataLen = uint32(len(s.Data))
 		q.crc = crc32.Update(q.crc, castagnoli, s.Data)
 		q.mutates = q.mutates || s.Kind.Mutates()
-		if q.bytes += len(s.Data); s.Kind == wire.ObjRead {
+		q.bytes += len(s.Data)
+		if s.Kind == wire.ObjRead {
 			q.bytes += int(min(s.Len, wire.MaxOpData))
 		}
 	}

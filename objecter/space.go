@@ -208,7 +208,8 @@ func (o *Objecter) renewGrants() {
 			active = o.renew(a, time.Now()) || active
 		}
 		o.grants.wake()
-		if tick = nil; active {
+		tick = nil
+		if active {
 			tick = time.After(grantRetry)
 		}
 	}

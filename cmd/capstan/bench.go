@@ -52,7 +52,8 @@ file system, and each job is a client of its own. Progress goes to standard erro
 
 func (f *benchFlags) check() error {
 	size, err := units.Bytes(f.size)
-	switch f.Bytes = int64(size); {
+	f.Bytes = int64(size)
+	switch {
 	case err != nil:
 		return fmt.Errorf("--size: %w", err)
 	case size == 0 || size > wire.MaxFileBytes:
@@ -80,7 +81,8 @@ func (f *benchFlags) run(cmd *cobra.Command, dir string) (err error) {
 	}
 	surviveClosedPipe()
 	var report iobench.Report
-	if f.library.Log = cmd.ErrOrStderr(); f.direct {
+	f.library.Log = cmd.ErrOrStderr()
+	if f.direct {
 		report, err = f.RunDirect(cmd.Context(), f.library, f.jobs, dir)
 	} else {
 		f.Clients = slices.Repeat([]iobench.FS{iobench.Local{}}, f.jobs)

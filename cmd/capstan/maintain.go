@@ -187,7 +187,8 @@ func retireCmd() *cobra.Command {
 		if noWait {
 			return result{namedServers{servers}, r.Load, false, r.Ended}, fmt.Sprintf("moving %v; %s finishes the work", r.Load, again), nil
 		}
-		if err = r.Finish(ctx); ctx.Err() != nil {
+		err = r.Finish(ctx)
+		if ctx.Err() != nil {
 			err = fmt.Errorf("interrupted: the data keeps moving, and %s finishes the work", again)
 		}
 		return result{namedServers{servers}, r.Load, true, r.Ended}, fmt.Sprintf("retired %s after moving %v%s", names, r.Load, describeRemoval(r.Ended)), err

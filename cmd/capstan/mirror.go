@@ -37,7 +37,8 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 	cmd.MarkFlagsMutuallyExclusive("every", "status")
 	cmd.MarkFlagsMutuallyExclusive("every", "overwrite") // a service would do it again at each start
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		switch m.Source, m.Target = args[0], args[1]; {
+		m.Source, m.Target = args[0], args[1]
+		switch {
 		case m.Keep < 1 || m.Keep > snapsync.MaxKeep:
 			return fmt.Errorf("--keep %d: give 1 to %d", m.Keep, snapsync.MaxKeep)
 		case *every < 0:

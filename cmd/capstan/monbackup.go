@@ -42,7 +42,8 @@ All monitors must be stopped. See docs/guides/backup.md.`,
 			if err != nil {
 				return err
 			}
-			if o.Backup, o.Data = args[0], cmp.Or(o.Data, env.Conf.MonData); o.Data == "" {
+			o.Backup, o.Data = args[0], cmp.Or(o.Data, env.Conf.MonData)
+			if o.Data == "" {
 				return errors.New("mon restore: name the monitor's data directory with --data")
 			}
 			if name, ok := strings.CutPrefix(filepath.Base(o.Data), "mon."); ok && o.Name == "" {

@@ -62,7 +62,8 @@ func allSchedules(ctx context.Context, c *adminc.Client) ([]mds.Schedule, error)
 		if err := json.Unmarshal(answer, &page); err != nil {
 			return nil, fmt.Errorf("the answer of rank 0: %w", err)
 		}
-		if all = append(all, page.List...); page.Left == 0 || len(page.List) == 0 {
+		all = append(all, page.List...)
+		if page.Left == 0 || len(page.List) == 0 {
 			return all, nil
 		}
 	}

@@ -158,7 +158,8 @@ func (l *live) confirmGaps(ctx context.Context, g *snapshotGaps, roots map[wire.
 			delete(g.holds, h)
 		}
 	}
-	if g.unreadable = now.Unreadable(); highest > now.Last() {
+	g.unreadable = now.Unreadable()
+	if highest > now.Last() {
 		g.highest = highest
 	}
 	return nil

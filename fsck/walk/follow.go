@@ -90,7 +90,8 @@ func followJournals(ctx context.Context, o Objects, p fsck.Params, ranks []wire.
 		j.running.Go(func() {
 			err := f.catchUp(ctx)
 			errs[i], j.heads[i], j.ends[i] = err, f.tail.head, f.tail.cursor.Mark().Pos
-			if begun.Done(); err == nil && f.tail.live {
+			begun.Done()
+			if err == nil && f.tail.live {
 				if err := f.keepUp(ctx); err != nil {
 					fail(err)
 				}

@@ -173,7 +173,8 @@ func (s *survey) selectLines(paths []string) (selected []Hurt, _ error) {
 			if line.Path != dir && !strings.HasPrefix(line.Path, strings.TrimSuffix(dir, "/")+"/") {
 				continue
 			}
-			if found = true; !taken[i] {
+			found = true
+			if !taken[i] {
 				taken[i], selected = true, append(selected, line)
 			}
 		}

@@ -33,7 +33,8 @@ func checkClean(tb testing.TB, s *synthetic, limit int64, prog Progress) *Report
 	const system = 2 * wire.SystemShards
 	files := s.dirs * filesPerDir
 	want := fsck.Sum{Dirs: s.dirs + system + 1, Inodes: files + s.dirs + system, Files: files, DataObjects: files}
-	if want.Names = want.Inodes + 2*((s.dirs+9)/10); rep.Sum != want {
+	want.Names = want.Inodes + 2*((s.dirs+9)/10)
+	if rep.Sum != want {
 		tb.Fatalf("looked at %+v, want %+v", rep.Sum, want)
 	}
 	return rep
@@ -54,7 +55,8 @@ func TestMemoryStaysWithinTheLimit(t *testing.T) {
 				peak, sampled = max(peak, heapInUse()-before), eighth
 			}
 		})
-		if t.Logf("%d directories: %d KiB", dirs, peak>>10); peak > limit/2 {
+		t.Logf("%d directories: %d KiB", dirs, peak>>10)
+		if peak > limit/2 {
 			t.Errorf("the check of %d directories held %d bytes", dirs, peak)
 		}
 		want := []string{"applying journals", "listing metadata", "reading directories", "listing data", "checking directories", "checking inodes"}

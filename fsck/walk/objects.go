@@ -59,7 +59,8 @@ func (p metaPool) pages(ctx context.Context, name string, fn func(page) error) e
 		if res == nil {
 			return fn(page{gone: true})
 		}
-		if got.pairs = res[0].Pairs; got.first {
+		got.pairs = res[0].Pairs
+		if got.first {
 			got.xattrs = res[1].Pairs
 		}
 		n := len(got.pairs)
@@ -78,7 +79,8 @@ func (p metaPool) get(ctx context.Context, name string, keys ...string) (pairs [
 			return pairs, err
 		}
 		got := res[0].Pairs
-		if pairs = append(pairs, got...); !res[0].More || len(got) == 0 {
+		pairs = append(pairs, got...)
+		if !res[0].More || len(got) == 0 {
 			break
 		}
 		keys = keys[max(0, slices.Index(keys, got[len(got)-1].Key))+1:]

@@ -80,7 +80,8 @@ func (l *live) repairTree(ctx context.Context, opt OnlineOptions, closed losses,
 	if err == nil {
 		err = index.flush(ctx)
 	}
-	if rep.IndexEntries = index.written; err != nil {
+	rep.IndexEntries = index.written
+	if err != nil {
 		return err
 	}
 	selectHurt := func() map[wire.Ino]*hurtDir {

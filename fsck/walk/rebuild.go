@@ -109,7 +109,8 @@ func (r *rebuilder) findWholes(ctx context.Context) error {
 		}
 		if !lost {
 			home, err := r.inv.home(ctx, dir)
-			if at = home.place; err != nil {
+			at = home.place
+			if err != nil {
 				r.left[dir] = err.Error()
 			}
 		}

@@ -197,7 +197,8 @@ func (l *live) checkLayers(ctx context.Context, damage map[wire.SnapID]error) (m
 		return nil, err
 	}
 	leftovers := map[wire.SnapID]int{}
-	if maps.DeleteFunc(l.lacking, func(id wire.SnapID, n int) bool { return n <= 0 && now.Get(id) != nil }); len(l.lacking) == 0 {
+	maps.DeleteFunc(l.lacking, func(id wire.SnapID, n int) bool { return n <= 0 && now.Get(id) != nil })
+	if len(l.lacking) == 0 {
 		return leftovers, nil
 	}
 	return leftovers, l.eachObject(ctx, func(pool uint32, o wire.PGObject) error {
@@ -285,7 +286,8 @@ func (l *live) checkTree(row *wire.Snapshot, earlier wire.SnapID) error {
 		}
 		all := earlier == 0 || len(changed) == pageKeys || err != nil // the next read meets that error too
 		counted, err := l.table.ReadDir(wire.SnapRequest{ID: row.ID, Dir: dir}, func(e *wire.SnapEntry) error {
-			if listed++; slices.ContainsFunc(e.Stat.Origins, func(o wire.Origin) bool { return l.table.Newest(o.Snap) != o.Snap }) {
+			listed++
+			if slices.ContainsFunc(e.Stat.Origins, func(o wire.Origin) bool { return l.table.Newest(o.Snap) != o.Snap }) {
 				return fmt.Errorf("the clone %v has lost its origin", e.Stat.Ino)
 			} else if all || changed[e.Name] {
 				return descend(e)

@@ -24,7 +24,8 @@ func TestSubtreeReadsInProportionToItself(t *testing.T) {
 			t.Errorf("%+v: %+v", c, rep)
 		}
 		n := s.requests.Load()
-		if t.Logf("%+v: %d requests", c, n); n > int64(3*c.dirs) || s.lists.Load() > 0 {
+		t.Logf("%+v: %d requests", c, n)
+		if n > int64(3*c.dirs) || s.lists.Load() > 0 {
 			t.Errorf("%+v: %d requests and %d listings", c, n, s.lists.Load())
 		}
 	}

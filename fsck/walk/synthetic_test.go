@@ -133,7 +133,8 @@ func (s *synthetic) dentries(i int) (pairs []wire.KV) {
 		}
 		for k, back := range in.Backs {
 			rec := homeRecord(back.Name, in)
-			if rec.Kind, rec.Inode = mds.DentryRemote, nil; k == 0 {
+			rec.Kind, rec.Inode = mds.DentryRemote, nil
+			if k == 0 {
 				rec.Charge = &mds.ChargeRecord{Bytes: 1}
 			}
 			pairs = append(pairs, pairOf(back.Name, rec))
@@ -216,7 +217,8 @@ func (s *synthetic) Do(_ context.Context, obj wire.ObjectID, ops []wire.ObjOp) (
 		pairs = s.index(n, op.Keys)
 	default:
 		var h *mds.HeaderRecord
-		if h, pairs = s.directory(wire.Ino(n), op); len(ops) > 1 {
+		h, pairs = s.directory(wire.Ino(n), op)
+		if len(ops) > 1 {
 			res[1].Pairs = []wire.KV{{Key: mds.HeaderXattr, Val: mds.EncodeRecord(h)}}
 		}
 	}

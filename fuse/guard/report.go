@@ -14,7 +14,8 @@ import (
 func report(dir string, order message) <-chan struct{} {
 	released := make(chan struct{})
 	link, err := startReporter(dir, order)
-	if order.close(); err != nil {
+	order.close()
+	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %s: other hosts will wait for the dead mount's session to expire: %v\n", Name, dir, err)
 		close(released)
 		return released

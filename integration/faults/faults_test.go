@@ -41,7 +41,8 @@ func (c cycle) run(n int, f site.Fault, long bool) {
 		lasts = 0
 	}
 	c.t.Logf("%s cycle %d: %s (%s) for %.1f s", began.Format("15:04:05.000"), n, f.Name, victim, lasts.Seconds())
-	if time.Sleep(lasts); repair != nil {
+	time.Sleep(lasts)
+	if repair != nil {
 		repair()
 	}
 	c.awaitProgress()

@@ -48,7 +48,8 @@ func changeAfterSnapshot(cl *cluster) {
 	must(t, errors.Join(a.rename("tree/moved", "moved"), b.put("moved", changed)))
 	for _, name := range []string{"tree/.snap/s/open", "tree/.snap/s/moved"} {
 		got, err := b.get(name, len(old))
-		if must(t, err); !bytes.Equal(got, old) {
+		must(t, err)
+		if !bytes.Equal(got, old) {
 			t.Fatalf("%s has changed from %.8x to %.8x", name, old, got)
 		}
 	}
@@ -93,7 +94,8 @@ func freezeWithSilentWriter(cl *cluster) {
 	for range 10 {
 		w.awaitProgress()
 	}
-	if w.stop(); len(taken) > 0 {
+	w.stop()
+	if len(taken) > 0 {
 		t.Fatalf("the snapshot did not wait for its paused writer: %v", <-taken)
 	}
 	resume()

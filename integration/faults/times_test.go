@@ -131,7 +131,8 @@ func (b *bench) probe(c *client) *workload {
 func (w *workload) settle() {
 	for calm := 0; calm < 10; calm++ {
 		began := time.Now()
-		if w.awaitProgress(); time.Since(began) > 500*time.Millisecond {
+		w.awaitProgress()
+		if time.Since(began) > 500*time.Millisecond {
 			calm = 0
 		}
 	}
@@ -141,7 +142,8 @@ func (w *workload) settle() {
 func (b *bench) longestPause(inject func() (repair func())) time.Duration {
 	w := b.probe(b.clients[0])
 	repair := inject()
-	if w.settle(); repair != nil {
+	w.settle()
+	if repair != nil {
 		repair()
 	}
 	b.AwaitHealthy()

@@ -64,7 +64,8 @@ func checkWhy(t *testing.T, seed uint64, kinds []site.Fault) {
 		if strings.Contains(said, "capstan dev") || f.Name != "kill-mount" && strings.HasPrefix(said, "nothing waits") {
 			t.Errorf("why misleads during %s", f.Name)
 		}
-		if resume(); repair != nil {
+		resume()
+		if repair != nil {
 			repair()
 		}
 		for _, client := range cl.clients {

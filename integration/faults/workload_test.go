@@ -119,7 +119,8 @@ func (w *workload) stop() {
 	w.t.Helper()
 	await(w.t, 10*time.Millisecond, func() (err error) {
 		w.locked(func() {
-			if w.halted = true; w.running > 0 {
+			w.halted = true
+			if w.running > 0 {
 				err = fmt.Errorf("%d workers hang", w.running)
 			}
 		})

@@ -43,7 +43,8 @@ func (l logger) progress() report {
 	goal := sum.Records + 3
 	l.eventually(func() error {
 		r := l.report()
-		if sum = (report{r.Records, append(sum.Errors, r.Errors...), max(sum.Pause, r.Pause)}); r.Records < goal {
+		sum = (report{r.Records, append(sum.Errors, r.Errors...), max(sum.Pause, r.Pause)})
+		if r.Records < goal {
 			return fmt.Errorf("the logger is stuck: %+v", r)
 		}
 		return nil

@@ -57,7 +57,8 @@ func (c cluster) awaitReady(want ...string) {
 				ready = append(ready, p.Spec.NodeName)
 			}
 		}
-		if slices.Sort(ready); !slices.Equal(ready, want) {
+		slices.Sort(ready)
+		if !slices.Equal(ready, want) {
 			return fmt.Errorf("the servers on %v are ready, want %v", ready, want)
 		}
 		return nil

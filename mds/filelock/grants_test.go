@@ -19,7 +19,8 @@ func TestGrantsAgreeWithAList(t *testing.T) {
 		want := slices.DeleteFunc(slices.Clone(list), func(o *Held) bool {
 			return !overlap(o, h) || o.Type == wire.LockRead && h.Type == wire.LockRead
 		})
-		if slices.SortFunc(want, startOrder); !slices.Equal(slices.Collect(g.against(h)), want) {
+		slices.SortFunc(want, startOrder)
+		if !slices.Equal(slices.Collect(g.against(h)), want) {
 			t.Fatalf("against %v: %v, want %v", h, slices.Collect(g.against(h)), want)
 		}
 		i := slices.IndexFunc(list, func(o *Held) bool { return o.Owner == h.Owner && overlap(o, h) })

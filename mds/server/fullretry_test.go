@@ -21,7 +21,8 @@ func TestRefusedWriteIsRepeatedBeforeLaterOnes(t *testing.T) {
 	}
 	write := func(key string) {
 		r.write(wire.ObjectID{Name: "dir"}, &objectWrite{ops: []wire.ObjOp{{Key: key}}, done: func(res objecter.Result) {
-			if finished = append(finished, key); res.Errno != 0 {
+			finished = append(finished, key)
+			if res.Errno != 0 {
 				t.Errorf("%s: errno %d reached the core", key, res.Errno)
 			}
 		}})

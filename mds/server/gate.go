@@ -76,7 +76,8 @@ func (g *gate) wait(a *fairshare.Account) {
 	for ; ; w.overtaken = true {
 		g.mu.Unlock()
 		<-w.wake
-		if g.mu.Lock(); w.admitted || g.holder == nil {
+		g.mu.Lock()
+		if w.admitted || g.holder == nil {
 			break
 		}
 	}
@@ -106,7 +107,8 @@ func (g *gate) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.charge()
-	if g.holder = nil; len(g.queue) == 0 {
+	g.holder = nil
+	if len(g.queue) == 0 {
 		return
 	}
 	w := g.queue[0]

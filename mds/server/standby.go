@@ -61,7 +61,8 @@ func (d *Daemon) followRank(rank wire.Rank) {
 	if s.current != nil {
 		s.current.cancel()
 	}
-	if s.current = nil; rank == wire.NoRank {
+	s.current = nil
+	if rank == wire.NoRank {
 		return
 	}
 	ctx, cancel := context.WithCancel(d.ctx)
@@ -93,12 +94,14 @@ func (d *Daemon) catchUp(ctx context.Context, f *follower, barrier wire.Epoch) e
 		obj, ops := f.core.Next()
 		r, err := d.obj.Do(ctx, obj, ops, objecter.Options{Barrier: barrier})
 		if before := f.core.Overtaken(); err == nil {
-			if caughtUp, err = f.core.Done(r.Errno, r.Ops); f.core.Overtaken() > before {
+			caughtUp, err = f.core.Done(r.Errno, r.Ops)
+			if f.core.Overtaken() > before {
 				d.log.Warn().Int32("rank", int32(f.rank)).Int64("inodes", f.inodes.Load()).
 					Msg("the standby fell behind the journal and starts over with an empty cache")
 			}
 		}
-		if f.inodes.Store(int64(f.core.Inodes())); err != nil {
+		f.inodes.Store(int64(f.core.Inodes()))
+		if err != nil {
 			return err
 		}
 	}
@@ -117,7 +120,8 @@ func (d *Daemon) endStandby(rank wire.Rank, barrier wire.Epoch) func(mds.Config)
 		return mds.New
 	}
 	f.cancel()
-	if <-f.done; f.rank != rank {
+	<-f.done
+	if f.rank != rank {
 		return mds.New
 	}
 	if err := d.catchUp(d.ctx, f, barrier); err != nil {

@@ -59,7 +59,8 @@ func (t *topService) command(args json.RawMessage) (any, error) {
 	case d.state < clustermap.RankActive:
 		return nil, fmt.Errorf("the rank is in state %v", d.state)
 	}
-	if t.asked = now(); !t.running {
+	t.asked = now()
+	if !t.running {
 		t.running, t.cursor, t.next = true, t.asked, t.asked+int64(minWindow+reportTime)
 		go t.run()
 	}
@@ -123,7 +124,8 @@ func (t *topService) askClients(watch *mds.UsageWatch, rows int, first bool) (cu
 	for _, key := range clients {
 		t.d.sendOne(&mds.Send{To: key, Msg: ask})
 	}
-	if cutAt = now() + int64(length); first {
+	cutAt = now() + int64(length)
+	if first {
 		t.next = cutAt + int64(reportTime)
 	}
 	return cutAt

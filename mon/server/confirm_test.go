@@ -10,16 +10,20 @@ func TestOnlyFreshAnswersOfVotersConfirmALeader(t *testing.T) {
 	asked := time.Now()
 	trans := newWitnessTransport(nil)
 	confirmed := func() bool { return trans.majority(members, "a", witness{2, asked}) }
-	if trans.record("b", witness{2, asked.Add(-time.Second)}); confirmed() {
+	trans.record("b", witness{2, asked.Add(-time.Second)})
+	if confirmed() {
 		t.Error("confirmed by the answer to an earlier heartbeat")
 	}
-	if trans.record("b", witness{3, asked.Add(time.Second)}); confirmed() {
+	trans.record("b", witness{3, asked.Add(time.Second)})
+	if confirmed() {
 		t.Error("confirmed in another term")
 	}
-	if trans.record("d", witness{2, asked.Add(time.Second)}); confirmed() {
+	trans.record("d", witness{2, asked.Add(time.Second)})
+	if confirmed() {
 		t.Error("confirmed by a non-voter")
 	}
-	if trans.record("c", witness{2, asked.Add(time.Second)}); !confirmed() {
+	trans.record("c", witness{2, asked.Add(time.Second)})
+	if !confirmed() {
 		t.Error("not confirmed by two of three voters")
 	}
 }

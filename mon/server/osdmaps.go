@@ -38,7 +38,8 @@ func (d *Daemon) osdBytes(have wire.Epoch, m *clustermap.OSDMap, level wire.Leve
 	if have != 0 && made[key] != nil {
 		return have, made[key], nil
 	}
-	if key.from = 0; made[key] == nil {
+	key.from = 0
+	if made[key] == nil {
 		made[key] = m.EncodeFor(level)
 	}
 	return 0, nil, made[key]

@@ -41,7 +41,8 @@ func (p *raftPort) open(network msgr.Network, addr string) error {
 
 // Accept implements net.Listener.
 func (p *raftPort) Accept() (net.Conn, error) {
-	if <-p.ready; p.inner == nil {
+	<-p.ready
+	if p.inner == nil {
 		return nil, net.ErrClosed
 	}
 	return p.inner.Accept()
@@ -61,7 +62,8 @@ func (p *raftPort) Close() error {
 	if p.closed {
 		return nil
 	}
-	if p.closed = true; p.inner != nil {
+	p.closed = true
+	if p.inner != nil {
 		return p.inner.Close()
 	}
 	close(p.ready)

@@ -37,7 +37,8 @@ func (d *Daemon) refuseSetting(c *msgr.Conn, f *msgr.Frame) bool {
 func (d *Daemon) Tune(set mon.Settings) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.cfg.Settings = set; d.leader != nil {
+	d.cfg.Settings = set
+	if d.leader != nil {
 		d.leader.Tune(set)
 	}
 }

@@ -162,7 +162,8 @@ func (w *world) run(d int64) {
 func (w *world) until(done func() bool) int64 {
 	began := w.now
 	for !done() {
-		if w.run(10 * ms); w.now-began > 3600*second {
+		w.run(10 * ms)
+		if w.now-began > 3600*second {
 			w.t.Fatal("not finished after an hour")
 		}
 	}

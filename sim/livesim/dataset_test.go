@@ -104,7 +104,8 @@ func TestDormantCapsEndWithTheirSession(t *testing.T) {
 			}
 			reader.setCut(false)
 			for before, n := reader.Metrics().Woken, 0; reader.Metrics().Woken < before+20; n++ {
-				if c.must(d.read(reader, n%len(d.written))); n == 1000 {
+				c.must(d.read(reader, n%len(d.written)))
+				if n == 1000 {
 					c.Fatal("no caps become dormant")
 				}
 				time.Sleep(50 * time.Millisecond)

@@ -68,7 +68,8 @@ func (o outage) expectLosses(want []string) {
 	for _, l := range o.away.Losses().Losses {
 		got = append(got, l.What+" "+l.Path)
 	}
-	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+	slices.Sort(got)
+	if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		o.Errorf("lost %q, want %q", got, want)
 	}
 }
@@ -257,7 +258,8 @@ func TestOutageOfTheMonitorsEvictsNobody(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		o.must(f.write(large("f"), 0))
 		o.peer.expect("f", large("f"))
-		if time.Sleep(5 * time.Second); o.away.Instance() != instance {
+		time.Sleep(5 * time.Second)
+		if o.away.Instance() != instance {
 			o.Error(errEvicted)
 		}
 	})
@@ -311,7 +313,8 @@ func TestReplacedFileIsNeverEmpty(t *testing.T) {
 			c.Errorf("the file holds %d bytes %.20q (%v)", len(got), got, err)
 		}
 		time.Sleep(upTo(rng, 150*time.Millisecond))
-		if writer.setCut(true); rng.IntN(2) == 0 {
+		writer.setCut(true)
+		if rng.IntN(2) == 0 {
 			writer.kill()
 		}
 		check()

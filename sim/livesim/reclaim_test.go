@@ -112,7 +112,8 @@ func evictEditor(o outage, seed uint64, returned func(*rand.Rand)) (*editor, err
 	o.net.reset(e.host)
 	o.evict()
 	instance := e.Instance()
-	for e.setCut(false); e.Instance() == instance; {
+	e.setCut(false)
+	for e.Instance() == instance {
 		time.Sleep(time.Millisecond)
 	}
 	returned(rng)
@@ -137,7 +138,8 @@ func TestFaultDuringAReclaimLosesNothingSilently(t *testing.T) {
 	forSeeds(t, 12, func(c *cluster, seed uint64) {
 		o := newOutage(c)
 		e, err := evictEditor(o, seed, func(rng *rand.Rand) {
-			if time.Sleep(upTo(rng, 15*time.Millisecond)); rng.IntN(2) == 0 {
+			time.Sleep(upTo(rng, 15*time.Millisecond))
+			if rng.IntN(2) == 0 {
 				restartRank(c, rng)
 			} else {
 				o.command("blocklist", "add", o.away.Instance().String())

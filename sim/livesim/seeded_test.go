@@ -90,7 +90,8 @@ func runFaults(c *cluster, seed uint64, faults ...fault) error {
 	for i, u := range users {
 		wg.Go(func() {
 			instance := u.Instance()
-			if errs[i] = w.run(u, rand.New(rand.NewPCG(seed, uint64(i+1)))); u.Instance() != instance {
+			errs[i] = w.run(u, rand.New(rand.NewPCG(seed, uint64(i+1))))
+			if u.Instance() != instance {
 				errs[i] = errors.Join(errs[i], fmt.Errorf("%s: %w", u.host, errEvicted))
 			}
 		})
@@ -186,7 +187,8 @@ func (w *workload) run(u *user, rng *rand.Rand) error {
 		if err := u.rename(name+".new", name); err != nil {
 			return err
 		}
-		if w.files.Store(name, data); rng.IntN(3) == 0 {
+		w.files.Store(name, data)
+		if rng.IntN(3) == 0 {
 			if err := w.increment(u); err != nil {
 				return err
 			}

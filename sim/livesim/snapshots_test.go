@@ -143,7 +143,8 @@ func (s *story) snapshot(reader *user) (t takenSnapshot, err error) {
 		return err
 	})
 	work.Go(func() error {
-		if time.Sleep(delay); fault > 0 && fault < len(daemons) {
+		time.Sleep(delay)
+		if fault > 0 && fault < len(daemons) {
 			s.kill(daemons[fault])
 			s.start(daemons[fault])
 		}
@@ -206,7 +207,8 @@ func (u *user) checkDiff(a, b takenSnapshot) error {
 	for _, c := range changes {
 		want := b.contents[c.Path]
 		data := make([]byte, len(want))
-		if copy(data, a.contents[cmp.Or(c.From, c.Path)]); c.Kind == snapdiff.Added {
+		copy(data, a.contents[cmp.Or(c.From, c.Path)])
+		if c.Kind == snapdiff.Added {
 			copy(data, want)
 		}
 		for _, r := range c.Ranges {
@@ -292,7 +294,8 @@ func runStory(c *cluster, seed uint64) error {
 	for round := 0; round < 16 && err == nil; round++ {
 		var t takenSnapshot
 		t, err = s.snapshot(u)
-		if list = append(list, t); err == nil && round%6 == 5 {
+		list = append(list, t)
+		if err == nil && round%6 == 5 {
 			err = s.moveToClone(list[s.rng.IntN(len(list))], fmt.Sprint("clone", round))
 		}
 		if i := s.rng.IntN(2 * len(list)); err == nil && i < len(list) {
@@ -343,7 +346,8 @@ func loseLeader(c *cluster) error {
 		time.Sleep(5 * time.Second)
 		frozen := len(changed) == 0
 		c.start(leader)
-		if c.must(errors.Join(<-taken, <-changed)); frozen {
+		c.must(errors.Join(<-taken, <-changed))
+		if frozen {
 			return fmt.Errorf("SN8: rank 1 waits for rank 0, which was killed %v into a snapshot", delay)
 		}
 	}
@@ -368,7 +372,8 @@ func TestSeededSnapshotBugsAreCaught(t *testing.T) {
 				}
 			})
 		}
-		if t.Logf("%s: %.100v", rule, found); found == nil {
+		t.Logf("%s: %.100v", rule, found)
+		if found == nil {
 			t.Errorf("%s: no seed notices the bug", rule)
 		}
 	}

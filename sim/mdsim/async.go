@@ -94,12 +94,14 @@ func (c *client) askDelegation(dir *node, then func()) {
 		then()
 		return
 	}
-	if s.inos.asking = true; s.inos.next == s.inos.end {
+	s.inos.asking = true
+	if s.inos.next == s.inos.end {
 		r.Max = 16
 	}
 	var cl *call
 	cl = c.start(r, nil, func(m *wire.Reply) {
-		if s.inos.asking = false; m != nil && m.Delegation != nil {
+		s.inos.asking = false
+		if m != nil && m.Delegation != nil {
 			if d := m.Delegation; d.Inos > 0 && cl.s == s {
 				s.inos.next, s.inos.end = d.FirstIno, d.FirstIno+wire.Ino(d.Inos)
 			} else if d.Inos > 0 { // redirected: it replaces that rank's numbers
@@ -119,7 +121,8 @@ func (c *client) holdsDelegation(dir *node) bool {
 // covered returns what a name of a delegated directory leads to, if the delegation covers it.
 func (c *client) covered(dir *node, name string) (in *node, ok bool) {
 	ino, known := dir.mayName(name)
-	if in = c.nodes[ino]; !known || ino == 0 {
+	in = c.nodes[ino]
+	if !known || ino == 0 {
 		return nil, known
 	}
 	return in, in != nil && in.embedded && in.at == dir.at && in.mayAttr(wire.MaskAuth|wire.MaskLink)
@@ -136,7 +139,8 @@ func (c *client) predict(r *wire.Request) (p [4]*node, ok bool) {
 		return p, false
 	}
 	in, ok := c.covered(dir, name)
-	switch p = [4]*node{dir, nil, in}; {
+	p = [4]*node{dir, nil, in}
+	switch {
 	case r.Op == wire.OpLink:
 		if p[2] = c.nodes[r.Other]; !ok || in != nil || p[2] == nil {
 			return p, false
@@ -170,7 +174,8 @@ func (c *client) tryAsync(r *wire.Request, rec *record) bool {
 	}
 	dir, in, s := p[0], p[2], p[0].at
 	m := &wire.Reply{Early: true}
-	if r.Flags = wire.ReqAsync; in == nil {
+	r.Flags = wire.ReqAsync
+	if in == nil {
 		r.GivenIno = s.inos.next
 		s.inos.next++
 		m.Target = &wire.InodeStat{Ino: r.GivenIno, Valid: wire.MaskAll, Embedded: true,
@@ -189,7 +194,8 @@ func (c *client) tryAsync(r *wire.Request, rec *record) bool {
 	s.kept = append(s.kept, &kept{tid: r.Tid, call: cl, early: true, turn: s.turns})
 	c.w.say("c%d -> rank %d: %x async %v %v/%s %v/%s", c.num, s.num, uint64(r.Tid), r.Op, r.Ino, r.Name, r.NewDir, r.NewName)
 	s.send(r.Tid, r)
-	if c.applyReply(cl, m); in == nil {
+	c.applyReply(cl, m)
+	if in == nil {
 		p[2] = c.nodes[r.GivenIno]
 		p[2].layout = dir.layout
 	}
@@ -206,7 +212,8 @@ func (c *client) tryAsync(r *wire.Request, rec *record) bool {
 
 func (c *client) applyPrediction(r *wire.Request, p [4]*node) {
 	count := func(dir, entry *node, n int) {
-		if dir.attr.Size += uint64(n); entry.isDir() {
+		dir.attr.Size += uint64(n)
+		if entry.isDir() {
 			dir.attr.Nlink += uint32(n)
 		}
 		dir.fresh |= wire.MaskFile
@@ -224,7 +231,8 @@ func (c *client) applyPrediction(r *wire.Request, p [4]*node) {
 		in.attr.Nlink = 0
 	case wire.OpRename:
 		count(dir, in, -1)
-		if count(p[1], in, +1); p[3] != nil {
+		count(p[1], in, +1)
+		if p[3] != nil {
 			count(p[1], p[3], -1)
 			p[3].attr.Nlink = 0
 		}

@@ -21,7 +21,8 @@ func TestNoErrorOfAnObjectStopsARank(t *testing.T) {
 		}
 		errors += o.Result.ObjectErrors
 	}
-	if t.Logf("%d operations have failed", errors); uint64(errors) < seeds {
+	t.Logf("%d operations have failed", errors)
+	if uint64(errors) < seeds {
 		t.Error("too few operations have failed")
 	}
 }

@@ -75,7 +75,8 @@ func (w *World) changeSnapshots(c *client) {
 	rec := c.note(record{op: wire.OpSnapCreate, ino: root})
 	r := &wire.SnapRequest{Dir: root, Name: fmt.Sprint(rec.call), Nonce: uint64(rec.call)}
 	c.start(&wire.Request{Op: wire.OpSnapCreate, Snap: r}, rec, func(m *wire.Reply) {
-		switch s.asker = nil; {
+		s.asker = nil
+		switch {
 		case m == nil || errno(m.Errno) == eSTALE || errno(m.Errno) == eBUSY || w.refusedForDamage(m):
 		case m.Errno != 0:
 			w.fail("errno %d answers %v", m.Errno, rec)
@@ -128,7 +129,8 @@ func (w *World) readTree(table *mds.Snapshots, row wire.Snapshot) tree {
 		if _, twice := t[e.Stat.Ino]; twice && isDir {
 			return fmt.Errorf("%v is in two places", e.Stat.Ino)
 		}
-		if t[e.Stat.Ino] = n; !isDir {
+		t[e.Stat.Ino] = n
+		if !isDir {
 			return nil
 		}
 		counted, err := table.ReadDir(wire.SnapRequest{ID: row.ID, Dir: e.Stat.Ino}, func(child *wire.SnapEntry) error {
@@ -174,7 +176,8 @@ func (w *World) checkDiff(table *mds.Snapshots, a, b taken, ino wire.Ino) bool {
 	differs := x.mode != y.mode || len(x.names) != len(y.names)
 	for _, name := range w.names {
 		if child := x.names[name]; child != 0 && (child != y.names[name] || w.checkDiff(table, a, b, child)) {
-			if differs = true; !changed[name] {
+			differs = true
+			if !changed[name] {
 				w.fail("SN9: the diff of snapshots %d and %d misses %v/%s:\n%v\n%v", a.ID, b.ID, ino, name, a.tree, b.tree)
 			}
 		}

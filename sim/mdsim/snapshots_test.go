@@ -22,7 +22,8 @@ func TestSnapshots(t *testing.T) {
 		}
 		taken += o.Result.Snapshots
 	}
-	if t.Logf("%d snapshots", taken); uint64(taken) < seeds {
+	t.Logf("%d snapshots", taken)
+	if uint64(taken) < seeds {
 		t.Error("too few snapshots were taken")
 	}
 }

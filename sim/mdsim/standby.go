@@ -17,7 +17,8 @@ func (d *daemon) follow(rank wire.Rank) {
 	if d.making || d.follower != nil && d.follower.rank == rank {
 		return
 	}
-	if d.follower = nil; rank == wire.NoRank {
+	d.follower = nil
+	if rank == wire.NoRank {
 		return
 	}
 	f := &follower{rank: rank, core: mds.NewStandby(mds.Config{Rank: rank, MetaPool: metaPool, CacheBytes: d.w.cache / 4})}

@@ -63,11 +63,13 @@ func TestTracesAreLegal(t *testing.T) {
 	from, events := number(t, "CAPSTAN_SIM_FROM", 1), 0
 	for seed := from; seed < from+number(t, "CAPSTAN_SIM_TRACES", 14); seed++ {
 		sum, err := checkTrace(t, Options{Seed: seed})
-		if events += sum.Events; err != nil {
+		events += sum.Events
+		if err != nil {
 			t.Errorf("seed %d: %v", seed, err)
 		}
 	}
-	if t.Logf("%d events", events); events == 0 {
+	t.Logf("%d events", events)
+	if events == 0 {
 		t.Error("nothing was traced")
 	}
 }

@@ -33,7 +33,8 @@ func (l *layered) must(err error) {
 
 func (l *layered) content(s Store, id wire.SnapID) string {
 	errno, res, err := s.ApplyAt(layeredID, []wire.ObjOp{{Kind: wire.ObjRead, Len: 1 << 20}, {Kind: wire.ObjOmapRange, Max: 100}}, nil, id, 0)
-	if l.must(err); errno != 0 {
+	l.must(err)
+	if errno != 0 {
 		return "absent"
 	}
 	return fmt.Sprint(len(res[0].Data), crc32.ChecksumIEEE(res[0].Data), res[1].Pairs)
@@ -58,7 +59,8 @@ func (l *layered) run(rng *rand.Rand, plan func(layers.Head) ([]layers.Change, e
 		h, err := layers.HeadOf(l.pool, layeredID.Name)
 		l.must(err)
 		changes, err := plan(h)
-		if l.must(err); !whole {
+		l.must(err)
+		if !whole {
 			changes = changes[:rng.IntN(len(changes)+1)]
 		}
 		l.apply(changes)
@@ -79,7 +81,8 @@ func (l *layered) change(rng *rand.Rand, op wire.ObjOp) {
 		return changes, err
 	})
 	_, _, err := l.plain.Apply(layeredID, []wire.ObjOp{op})
-	if l.must(err); l.content(l.Store, 0) != l.content(l.plain, 0) {
+	l.must(err)
+	if l.content(l.Store, 0) != l.content(l.plain, 0) {
 		l.Fatalf("the live object is wrong after step kind %v", op.Kind)
 	}
 }

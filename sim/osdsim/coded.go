@@ -157,7 +157,8 @@ func (p *codedPool) reports() []*wire.CodingStat {
 		n := p.w.nodes[cfg.Primary]
 		for _, s := range n.core.Query(n.clock()) {
 			if s.PG == pg.String() && s.Active && s.Interval == cfg.Interval {
-				if all[num] = s.Coding; s.Coding != nil && s.Broken > 0 { // what has no sound replica cannot be encoded
+				all[num] = s.Coding
+				if s.Coding != nil && s.Broken > 0 { // what has no sound replica cannot be encoded
 					all[num] = new(*s.Coding)
 					all[num].WaitingBytes = 0
 				}

@@ -25,7 +25,8 @@ func TestCodedPoolKeepsItsInvariants(t *testing.T) {
 				t.Parallel()
 				for seed := from + part; seed < from+n; seed += 4 {
 					o := codedOptions(seed)
-					if o.Result = new(Result); n == 1 && testing.Verbose() {
+					o.Result = new(Result)
+					if n == 1 && testing.Verbose() {
 						o.Verbose = t.Logf
 					}
 					if err := Run(o); err != nil {

@@ -92,7 +92,8 @@ func (p *codedPool) logging(n *node, t *osd.Txn, done func(error)) {
 	extents := n.store.Extents(t.PG, name)
 	n.store.Submit(t, done)
 	m := p.mapOn(n, t.PG, name)
-	if p.logged[key] = m; m == nil {
+	p.logged[key] = m
+	if m == nil {
 		return
 	}
 	fresh := old == nil || old.Generation != m.Generation
@@ -132,10 +133,12 @@ func (p *codedPool) checkPlaced(object string, m *blockMap, fresh bool) {
 		if holders[s.Holder] {
 			p.w.fail("EC7: osd.%d has two shards of %s", n.id, object)
 		}
-		if holders[s.Holder] = true; p.seen[name] {
+		holders[s.Holder] = true
+		if p.seen[name] {
 			continue
 		}
-		if p.seen[name] = true; !fresh {
+		p.seen[name] = true
+		if !fresh {
 			p.w.res.Rebuilt++
 		}
 		if p.deleted[name] {
@@ -243,7 +246,8 @@ func (p *codedPool) unsettled() string {
 		m, wanted := p.current[object], w.mon.M.Holders(w.mon.M.PGOf(wire.ObjectID{Pool: p.id, Name: object}))
 		for i, name := range m.names(object) {
 			s := m.Shards[i]
-			if named[name] = true; !w.nodes[s.Holder.ID].store.Sound(hidden, name, s.ID) || !slices.Contains(wanted, s.Holder.ID) {
+			named[name] = true
+			if !w.nodes[s.Holder.ID].store.Sound(hidden, name, s.ID) || !slices.Contains(wanted, s.Holder.ID) {
 				return fmt.Sprintf("shard %s on osd.%d is damaged or misplaced; the holders are %v", name, s.Holder.ID, wanted)
 			}
 		}

@@ -23,7 +23,8 @@ func (x *codedWriter) readDirect(ranges []wire.ShardRange, data []byte, off, n u
 		rest = rest[r.Len:]
 		w.after(w.between(0, []int64{ms, 2 * second}[w.fate.IntN(2)]), func() {
 			x.askHolder(x.name, 0, r, func(got []byte) {
-				if w.res.DirectReads++; !slices.Equal(got, want) {
+				w.res.DirectReads++
+				if !slices.Equal(got, want) {
 					w.fail("EC9: osd.%d returns other bytes of %s than the object had", r.Holder.ID, x.name)
 				}
 			})

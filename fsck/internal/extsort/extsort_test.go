@@ -25,7 +25,8 @@ func TestRecordsComeInOrder(t *testing.T) {
 			got = append(got, fmt.Sprintf("%03d %s", key, value))
 			return nil
 		})
-		if slices.Sort(want); err != nil || !slices.Equal(got, want) || s.Close() != nil {
+		slices.Sort(want)
+		if err != nil || !slices.Equal(got, want) || s.Close() != nil {
 			t.Errorf("limit %d: %d of %d records, %v", limit, len(got), len(want), err)
 		}
 	}

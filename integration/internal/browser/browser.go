@@ -74,7 +74,8 @@ func Start(t testing.TB) *Tab {
 }
 
 func (b *Tab) must(err error) {
-	if b.t.Helper(); err != nil {
+	b.t.Helper()
+	if err != nil {
 		b.t.Fatalf("chromium: %v", err)
 	}
 }
@@ -129,7 +130,8 @@ func (b *Tab) event(m message) {
 		b.must(json.Unmarshal(m.Params, &params))
 		b.Requests = append(b.Requests, params.Request.URL)
 	case "Log.entryAdded":
-		if b.must(json.Unmarshal(m.Params, &params)); params.Entry.Source == "security" {
+		b.must(json.Unmarshal(m.Params, &params))
+		if params.Entry.Source == "security" {
 			b.Problems = append(b.Problems, params.Entry.Text)
 		}
 	}

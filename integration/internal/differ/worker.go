@@ -85,7 +85,8 @@ func (w *worker) close(index int) error {
 
 func (w *worker) unmap() error {
 	m := w.mapping
-	if w.mapping = nil; m == nil {
+	w.mapping = nil
+	if m == nil {
 		return nil
 	}
 	return unix.Munmap(m)

@@ -19,7 +19,8 @@ func NewJail(dir string) (*Jail, error) {
 		if err == nil {
 			err = cmp.Or(unix.Chroot(dir), unix.Chdir("/"))
 		}
-		if ready <- err; err != nil {
+		ready <- err
+		if err != nil {
 			return
 		}
 		for run := range j.work {

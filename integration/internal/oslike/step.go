@@ -75,7 +75,8 @@ func (s Step) Run(sys *System, files *Files) string {
 		if err != nil {
 			return outcome(err)
 		}
-		if f, files.Open = files.Open, f; f != nil {
+		f, files.Open = files.Open, f
+		if f != nil {
 			return outcome(f.Close())
 		}
 		return outcome(nil)

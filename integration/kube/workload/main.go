@@ -81,7 +81,8 @@ func hold(dir string) {
 			err = syscall.Fsync(fd)
 		}
 		mu.Lock()
-		if report.Pause = max(report.Pause, time.Since(began)); err == nil {
+		report.Pause = max(report.Pause, time.Since(began))
+		if err == nil {
 			report.Records++
 		} else if len(report.Errors) < 10 {
 			report.Errors = append(report.Errors, err.Error())

@@ -102,7 +102,8 @@ func (d walked[T]) List() (entries []treewalk.Entry) {
 
 func (d walked[T]) Visit(_ int, e treewalk.Entry) treewalk.Dir {
 	sub, err := d.walk.Visit(d.Dir, e)
-	if d.check(e.Name, err); sub == nil {
+	d.check(e.Name, err)
+	if sub == nil {
 		return nil
 	}
 	return walked[T]{d.walk, sub}

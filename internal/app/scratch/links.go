@@ -34,7 +34,8 @@ func (l *linkTimes) lock(ino wire.Ino) *linkShard {
 // note follows an unlink.
 func (s *linkShard) note(c *vfs.Call, file *candidate) error {
 	ino := file.Unused.Ino
-	if delete(s.ctimes, ino); file.attr.Nlink <= 1 || len(s.ctimes) >= maxShardSize {
+	delete(s.ctimes, ino)
+	if file.attr.Nlink <= 1 || len(s.ctimes) >= maxShardSize {
 		return nil
 	}
 	switch attr, err := c.Client.Getattr(c.K, ino); {

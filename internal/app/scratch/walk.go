@@ -46,7 +46,8 @@ func inPlace(c *vfs.Call, d *directory) (bool, error) {
 		if inowalk.Gone(err) {
 			return false, nil
 		}
-		if c.Hold(e); err != nil || e.Ino != d.Ino {
+		c.Hold(e)
+		if err != nil || e.Ino != d.Ino {
 			return false, err
 		}
 	}

@@ -181,12 +181,16 @@ func (x *cloner) withLinks(a *client.Attr, in *madeDir, name string) error {
 		l = &linked{made: make(chan struct{}), left: a.Nlink, flags: flags}
 		x.links[a.Ino] = l
 	}
-	if x.mu.Unlock(); !met {
+	x.mu.Unlock()
+	if !met {
 		l.ino, err = x.file(a, in, name)
 		close(l.made)
-	} else if <-l.made; l.ino != 0 {
-		if _, err = x.Link(x.admin(), l.ino, in.ino, name); err == nil {
-			x.Forget(l.ino, 1)
+	} else {
+		<-l.made
+		if l.ino != 0 {
+			if _, err = x.Link(x.admin(), l.ino, in.ino, name); err == nil {
+				x.Forget(l.ino, 1)
+			}
 		}
 	}
 	x.mu.Lock()
@@ -195,7 +199,8 @@ func (x *cloner) withLinks(a *client.Attr, in *madeDir, name string) error {
 	if last {
 		delete(x.links, a.Ino)
 	}
-	if x.mu.Unlock(); last {
+	x.mu.Unlock()
+	if last {
 		err = cmp.Or(err, x.endLinks(l))
 	}
 	return err

@@ -30,7 +30,8 @@ func trace(t testing.TB, steps string) string {
 			keys, fields["kind"] = []string{"lock", "from", "to"}, "lock"
 		}
 		for i, word := range words {
-			if fields[keys[i]] = word; i == 3 {
+			fields[keys[i]] = word
+			if i == 3 {
 				fields[keys[i]] = json.Number(word)
 			}
 		}

@@ -116,7 +116,8 @@ func (c *Call) ReadDir(dir *client.File, cookie *uint64, limit int) (entries []c
 	for {
 		from := *cookie
 		err := c.Client.Readdir(c.K, dir, from, func(e *client.DirEntry) bool {
-			if *cookie = e.Cookie; e.Name != "." && e.Name != ".." {
+			*cookie = e.Cookie
+			if e.Name != "." && e.Name != ".." {
 				entries = append(entries, *e)
 			}
 			return len(entries) < limit

@@ -80,7 +80,8 @@ func (t *tree) readDir(dir wire.Ino, cookie uint64, limit int) (entries []client
 	defer t.Release(f)
 	for next = cookie; ; cookie = next {
 		err := t.Readdir(t.caller(), f, cookie, func(e *client.DirEntry) bool {
-			if next = e.Cookie; e.Name != "." && e.Name != ".." {
+			next = e.Cookie
+			if e.Name != "." && e.Name != ".." {
 				entries = append(entries, *e)
 			}
 			return len(entries) < limit

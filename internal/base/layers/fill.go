@@ -99,7 +99,8 @@ func (f *filler) copyBytes(source string, off, end, piece uint64) error {
 				return err
 			}
 		default:
-			if f.add(wire.ObjOp{Kind: wire.ObjWrite, Off: off, Data: data, DataLen: uint32(n)}, len(data)); err != nil {
+			f.add(wire.ObjOp{Kind: wire.ObjWrite, Off: off, Data: data, DataLen: uint32(n)}, len(data))
+			if err != nil {
 				f.add(wire.ObjOp{Kind: wire.ObjDamage, Off: off, Len: n}, 0)
 			}
 			if errors.Is(err, ErrGone) {
@@ -150,7 +151,8 @@ func (f *filler) copyKey(head, key string) error {
 func (f *filler) copyOmap(source string, encode func([]byte) []byte) error {
 	for after, more := "", !f.Whole; more; {
 		pairs, further, err := f.store.OmapRange(source, after, pageKeys)
-		if more = further; err != nil {
+		more = further
+		if err != nil {
 			return err
 		}
 		for _, kv := range pairs {

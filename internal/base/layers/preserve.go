@@ -39,7 +39,8 @@ func Preserve(s Store, name string, h Head, keep *wire.Keep, muts []wire.ObjOp) 
 	} else if f, err = open(s, wire.LayerName(h.newest(), name)); err != nil {
 		return nil, nil, err
 	}
-	if h.Removed = removes; removes {
+	h.Removed = removes
+	if removes {
 		return f.finish(), withRecord(f.shrink(name)), nil
 	}
 	if adds && size == 0 {
@@ -63,7 +64,8 @@ func revive(s Store, name string, h *Head, keep *wire.Keep) ([]Change, error) {
 		err = f.copyHead(name)
 	}
 	changes := f.finish()
-	if h.Removed = false; keep.Newest() > h.newest() {
+	h.Removed = false
+	if keep.Newest() > h.newest() {
 		h.Layers = append(slices.Clip(h.Layers), keep.ID)
 		gap := create(s, wire.LayerName(keep.ID, name), layer{Roots: keep.Roots, Absent: true, Whole: true})
 		changes = append(changes, gap.finish()...)

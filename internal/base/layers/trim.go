@@ -27,7 +27,8 @@ func Trim(s Store, name string, h Head, id, older wire.SnapID, mayCopy bool) ([]
 	}
 	var heir *filler
 	wasNewest := id == h.newest()
-	switch h.Layers = slices.Delete(slices.Clone(h.Layers), i, i+1); {
+	h.Layers = slices.Delete(slices.Clone(h.Layers), i, i+1)
+	switch {
 	case older > h.before(i) && older < id:
 		h.Layers = slices.Insert(h.Layers, i, older)
 		heir = create(s, wire.LayerName(older, name), layer{Roots: l.Roots, Absent: l.Absent, Size: l.Size, Xattrs: l.Xattrs})

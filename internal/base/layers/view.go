@@ -48,7 +48,8 @@ func At(s Store, name string, h Head, id wire.SnapID) (*View, error) {
 		if err != nil || l.Absent && v.sources == nil {
 			return nil, err
 		}
-		if v.sources = append(v.sources, source{l, at}); l.Whole {
+		v.sources = append(v.sources, source{l, at})
+		if l.Whole {
 			return v, nil
 		}
 	}
@@ -218,7 +219,8 @@ func (v *View) keyHolders(other wire.SnapID) (names []string, _ error) {
 		}
 		name := wire.LayerName(id, v.name)
 		l, err := layerOf(v.store, name)
-		if names, all = append(names, name), l.Whole; err != nil {
+		names, all = append(names, name), l.Whole
+		if err != nil {
 			return nil, err
 		}
 	}

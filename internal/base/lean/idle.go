@@ -25,7 +25,8 @@ func ReleaseWhenIdle(ctx context.Context) {
 			return
 		case <-tick:
 		}
-		if metrics.Read(samples); b.ended(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
+		metrics.Read(samples)
+		if b.ended(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
 			runtime.GC() // a sync.Pool keeps its buffers over one collection
 			debug.FreeOSMemory()
 		}

@@ -65,7 +65,8 @@ func (t *Requests) grow() (slots []*Slot) {
 func (t *Requests) load(r region) {
 	for t.region = r; t.region.unmapped(); {
 		for _, s := range t.grow() {
-			if s.large = true; len(s.Request()) > 0 {
+			s.large = true
+			if len(s.Request()) > 0 {
 				t.inherited = append(t.inherited, s)
 			} else {
 				t.Put(s)

@@ -139,7 +139,8 @@ func (r *region) release() (err error) {
 	for _, b := range r.chunks {
 		err = errors.Join(err, unix.Madvise(b, unix.MADV_REMOVE), unix.Munmap(b))
 	}
-	if r.chunks = nil; r.count != nil {
+	r.chunks = nil
+	if r.count != nil {
 		*r.count = 0
 	}
 	return err

@@ -77,7 +77,8 @@ func (d walked) Visit(_ int, e treewalk.Entry) treewalk.Dir {
 	if err == nil && n.Dev == d.Dev && (n.Kind() == unix.S_IFDIR || !d.walk.DirsOnly) {
 		enter, err = d.walk.Visit(f)
 	}
-	if f.check(err); enter && n.Kind() == unix.S_IFDIR {
+	f.check(err)
+	if enter && n.Kind() == unix.S_IFDIR {
 		return walked{f}
 	}
 	n.Close()

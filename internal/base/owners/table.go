@@ -65,7 +65,8 @@ func (c *cursor) next() bool {
 
 func (c *cursor) uvarint() (n uint64) {
 	for i := range min(len(c.rest), binary.MaxVarintLen64) {
-		if n |= uint64(c.rest[i]&0x7f) << (7 * i); c.rest[i] < 0x80 {
+		n |= uint64(c.rest[i]&0x7f) << (7 * i)
+		if c.rest[i] < 0x80 {
 			c.rest, c.valid = c.rest[i+1:], true
 			return n
 		}
@@ -117,7 +118,8 @@ func (t Table) merge(u Table, sign int64) Table {
 	out = slices.Grow(out, len(t)+len(u))
 	a, b := cursor{rest: t}, cursor{rest: u}
 	a.next()
-	for b.next(); a.valid || b.valid; {
+	b.next()
+	for a.valid || b.valid {
 		key, sum := b.key, Usage{}
 		if a.valid && (!b.valid || a.key <= key) {
 			key, sum = a.key, a.usage

@@ -56,7 +56,8 @@ func (p *Pool[ID]) Grant(now int64, limit float64, id ID, d Demand, complete boo
 	others := p.granted - m.Share
 	share := min(d.Share, limit)
 	if complete {
-		if share = min(d.want(limit), p.level) + p.bonus; d.Limited {
+		share = min(d.want(limit), p.level) + p.bonus
+		if d.Limited {
 			share += p.boost
 		}
 		share = min(share, limit-others)

@@ -110,7 +110,8 @@ func Apply(r *wire.Request, mode uint32, list []wire.KV) Outcome {
 		}
 		if r.Xname == AccessACL {
 			old := mode
-			if mode = a.applyToMode(mode); r.Set&wire.SetKillSgid != 0 {
+			mode = a.applyToMode(mode)
+			if r.Set&wire.SetKillSgid != 0 {
 				mode &^= modeSetgid
 			}
 			remove, exists = a.equalsMode(), exists || a.equalsMode() && mode != old

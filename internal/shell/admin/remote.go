@@ -127,7 +127,8 @@ func (r *remote) call(ctx context.Context, cmd string, args []string) (json.RawM
 	}
 	select {
 	case res := <-r.results:
-		if r.answered = res.answered; res.err != nil {
+		r.answered = res.answered
+		if res.err != nil {
 			return nil, fmt.Errorf("%s: %w", cmd, res.err)
 		}
 		return res.value, nil
@@ -152,7 +153,8 @@ func (r *resultReader) Frames(_ *msgr.Conn, batch []msgr.Frame) {
 		case len(r.value)+len(f.Data) > resultBytes:
 			r.end(result{err: msgr.ErrTooLarge})
 		default:
-			if r.value = append(r.value, f.Data...); !m.More {
+			r.value = append(r.value, f.Data...)
+			if !m.More {
 				r.end(result{value: r.value, answered: true})
 			}
 		}

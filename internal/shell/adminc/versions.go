@@ -75,7 +75,8 @@ func (c *Client) Versions(ctx context.Context) ([]Version, error) {
 	}
 	for _, v := range ranks[0].Value {
 		// A connection has the lower level of its ends.
-		if v.setLevel(v.Level); v.Level == rankLevel && rankLevel < wire.CurrentLevel {
+		v.setLevel(v.Level)
+		if v.Level == rankLevel && rankLevel < wire.CurrentLevel {
 			v.Release, v.Note = v.Release+" or later", unknown
 		}
 		list = append(list, v)
@@ -95,7 +96,8 @@ func (c *Client) askVersion(ctx context.Context, v *Version) error {
 		return err
 	}
 	caller.Close()
-	if v.setLevel(caller.Conn().Level()); v.Level == wire.Level1 {
+	v.setLevel(caller.Conn().Level())
+	if v.Level == wire.Level1 {
 		return nil
 	}
 	return c.Ask(ctx, v.Name, "version", &v.Release)

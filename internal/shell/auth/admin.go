@@ -56,7 +56,8 @@ func (a Admin) create(ctx context.Context, verb string, id wire.Identity) (*conf
 	if err != nil {
 		return nil, err
 	}
-	if c.Cluster = cred.cluster; id.Role == wire.RoleDaemon {
+	c.Cluster = cred.cluster
+	if id.Role == wire.RoleDaemon {
 		c.AuthDaemonKey = key
 	} else {
 		c.AuthKey = key

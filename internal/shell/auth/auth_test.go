@@ -27,7 +27,8 @@ func TestRevocationEndsSessionsAndSurvivesRestart(t *testing.T) {
 		revoked, other := make(ends, 1), make(ends, 1)
 		check(t, q.session(q.network(key), revoked))
 		got := *<-d.peers
-		if got.Key = 0; got != web {
+		got.Key = 0
+		if got != web {
 			t.Errorf("the daemon sees %+v, want %+v", got, web)
 		}
 		check(t, q.session(q.network(q.keys["admin"]), other))
@@ -105,7 +106,8 @@ func TestWrongConfigurationsFailAtOnce(t *testing.T) {
 			"is no daemon":             dial(q.keys["admin"], "mem:daemon"),
 			"this port is for daemons": dial(q.keys["admin"], "mem:a-raft"),
 		} {
-			if wantError(t, err, want); !msgr.AuthFailed(err) {
+			wantError(t, err, want)
+			if !msgr.AuthFailed(err) {
 				t.Errorf("%v would be retried", err)
 			}
 		}

@@ -225,7 +225,8 @@ func (a *Authority) answer(cert *x509.Certificate, req request) verdict {
 		return notLeader
 	case !proved:
 		v := refuse(untrusted, "the monitors do not know key %q", id.Name)
-		if v.Final = true; k.Private != nil {
+		v.Final = true
+		if k.Private != nil {
 			v.Reason += " in this form: fetch it again with `capstan volume key`"
 		}
 		return v

@@ -31,7 +31,8 @@ type credential struct {
 type credentials []*credential
 
 func newCredential(private ed25519.PrivateKey, issued Issued) (c *credential, err error) {
-	if c = (&credential{private: private}); len(issued.Private) == ed25519.SeedSize {
+	c = (&credential{private: private})
+	if len(issued.Private) == ed25519.SeedSize {
 		c.private = ed25519.NewKeyFromSeed(issued.Private)
 	}
 	if c.cert, err = x509.ParseCertificate(issued.Cert); err != nil {

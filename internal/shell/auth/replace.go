@@ -111,7 +111,8 @@ func (a *Authority) finishReplacement(generationText string, force bool) (p Prog
 		return p, errors.New("that replacement of the CA is not under way")
 	}
 	monitors, others := a.dependents(ring)
-	if p.Dependents = append(monitors, others...); len(monitors) > 0 || len(others) > 0 && !force {
+	p.Dependents = append(monitors, others...)
+	if len(monitors) > 0 || len(others) > 0 && !force {
 		return p, nil
 	}
 	f := &keyring.Finish{Generation: generation}

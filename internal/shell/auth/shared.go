@@ -54,7 +54,8 @@ func (a *Authority) shared(caller *wire.Identity, name, attributes string, fetch
 		return Issued{}, nil, errors.New("a shared key is not sent over a connection without TLS")
 	}
 	k, found := a.mon.Ring().ByName(name)
-	if id.Key = k.Identity.Key; found && (k.Identity != *id || k.Private == nil) {
+	id.Key = k.Identity.Key
+	if found && (k.Identity != *id || k.Private == nil) {
 		return Issued{}, nil, fmt.Errorf("key %q exists for another purpose: revoke it first", name)
 	}
 	if !found {

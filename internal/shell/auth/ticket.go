@@ -126,7 +126,8 @@ func convertTickets(pairs []byte, key wire.KeyID, oldCAKey, nextCAKey []byte) []
 	var plain [ticketSize]byte
 	for at := 0; at+2*ticketSize <= len(pairs); at += 2 * ticketSize {
 		for mac := range slices.Chunk(pairs[at:at+2*ticketSize], ticketSize) {
-			if old.Decrypt(plain[:], mac); key.OwnsTicketWord(binary.BigEndian.Uint64(plain[:])) {
+			old.Decrypt(plain[:], mac)
+			if key.OwnsTicketWord(binary.BigEndian.Uint64(plain[:])) {
 				copy(out[at:], mac)
 				next.Encrypt(out[at+ticketSize:], plain[:])
 			}

@@ -87,7 +87,8 @@ func (t *trust) grant(id *wire.Identity) grant {
 	if ok {
 		return g
 	}
-	if g = newGrant(); t.keys.Revoked(id) {
+	g = newGrant()
+	if t.keys.Revoked(id) {
 		g.cancel(revokedVerdict(id).err())
 	} else {
 		t.grants[*id] = g

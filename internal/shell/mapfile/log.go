@@ -48,7 +48,8 @@ func (l *Log) Store(c Copy) (written int, err error) {
 	} else {
 		written, err = l.append(c)
 	}
-	if l.last = c; err != nil {
+	l.last = c
+	if err != nil {
 		l.last = Copy{}
 		return 0, fmt.Errorf("write %s: %w", l.Path, err)
 	}

@@ -122,7 +122,8 @@ func RouteTo(monitors []string) (Route, error) {
 		if err := c.Close(); err != nil {
 			return route, err
 		}
-		if route.Source = from.AddrPort().Addr().Unmap(); !to.IP.IsLoopback() && CheckLocal(to.String()) != nil {
+		route.Source = from.AddrPort().Addr().Unmap()
+		if !to.IP.IsLoopback() && CheckLocal(to.String()) != nil {
 			route.Remote = addr
 			break
 		}

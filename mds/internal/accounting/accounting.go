@@ -28,14 +28,16 @@ func New(requests *request.Pipeline, path func(dir *cache.Inode) string) *Watch 
 
 // Parking implements request.Observer.
 func (w *Watch) Parking(q *request.Request, reason string) {
-	if w.chargeWait(q); request.IsLockWait(reason) && !request.IsLockWait(q.Reason) && !q.IsInternal() {
+	w.chargeWait(q)
+	if request.IsLockWait(reason) && !request.IsLockWait(q.Reason) && !q.IsInternal() {
 		w.open.BeginWait(w.key(q), q.Op)
 	}
 }
 
 // Ended implements request.Observer. A redirected request counts at the rank that runs it.
 func (w *Watch) Ended(q *request.Request) {
-	if w.chargeWait(q); !q.IsInternal() && !q.Redirected() {
+	w.chargeWait(q)
+	if !q.IsInternal() && !q.Redirected() {
 		w.open.AddOp(w.key(q), q.Op)
 	}
 }

@@ -64,7 +64,8 @@ func failed(e errno.Code, at wire.Rank) wire.Climbed { return wire.Climbed{Errno
 // nil, that ancestor must be read first.
 func (w *Walker) Local(in *cache.Inode, look wire.Ino) (c wire.Climbed, stub *cache.Inode) {
 	walk := w.Subtrees.Walk()
-	for walk.Exact = look != 0; in != nil && !in.IsSystem(); in = in.Parent() {
+	walk.Exact = look != 0
+	for ; in != nil && !in.IsSystem(); in = in.Parent() {
 		in = walk.Visit(in)
 		switch row := w.Subtrees.Get(in.Ino()); {
 		case in.Ino() == look:

@@ -29,12 +29,14 @@ func TestWalkCrossesRanksAndRepeatsALostQuery(t *testing.T) {
 		reply := lower.Send(client, wire.Request{Op: wire.OpLookup, Other: top.Ino()})
 		lower.ToPeers, upper.ToPeers, lower.Env.Now = nil, nil, lower.Env.Timers.Next()
 		lower.Tick()
-		if lower.Settle(); len(lower.ToPeers) != 1 || len(Blockers(lower.Parked(client)[0])) != 1 {
+		lower.Settle()
+		if len(lower.ToPeers) != 1 || len(Blockers(lower.Parked(client)[0])) != 1 {
 			t.Fatalf("after the timeout it sent %v", lower.ToPeers)
 		}
 		walker(upper).OnQuery(1, lower.ToPeers[0].(*wire.Climb))
 		w.OnAnswer(upper.ToPeers[0].(*wire.Climbed))
-		if lower.Settle(); reply() == nil || errno.Code(reply().Errno) != want {
+		lower.Settle()
+		if reply() == nil || errno.Code(reply().Errno) != want {
 			t.Errorf("below %v: %+v, want errno %d", top.Primary(), reply(), want)
 		}
 	}

@@ -116,7 +116,8 @@ func (c *Cache) Add(rec record.Inode) *Inode {
 		in.Lock[i].Init(inodeLockTypes[i], in)
 	}
 	must.Holdf(c.inodes[rec.Ino] == nil, "%v is in the cache twice", in)
-	if c.inodes[rec.Ino] = in; in.IsDir() {
+	c.inodes[rec.Ino] = in
+	if in.IsDir() {
 		c.dirs[rec.Ino] = in
 	}
 	if c.tracking {

@@ -89,7 +89,8 @@ func (f *fixture) stored(dir wire.Ino) map[string][]byte {
 }
 
 func (f *fixture) settle() {
-	for f.durable = f.End(); len(f.pending) > 0; f.pending = f.pending[1:] {
+	f.durable = f.End()
+	for ; len(f.pending) > 0; f.pending = f.pending[1:] {
 		f.pending[0]()
 	}
 	f.DropIdle()
@@ -136,16 +137,19 @@ func TestTrimKeepsWhatIsDirtyOrInUse(t *testing.T) {
 	used := f.Used()
 	f.settle()
 	f.SetLimit(1)
-	if f.Trim(true); unused.Dropped() || !f.Overflowing() {
+	f.Trim(true)
+	if unused.Dropped() || !f.Overflowing() {
 		t.Fatal("a dirty inode was trimmed")
 	}
 	f.settle()
-	if f.Trim(true); !unused.Dropped() || pinned.Dropped() || capped.Dropped() || f.Used() >= used {
+	f.Trim(true)
+	if !unused.Dropped() || pinned.Dropped() || capped.Dropped() || f.Used() >= used {
 		t.Fatalf("dropped: unused %v, pinned %v, capped %v", unused.Dropped(), pinned.Dropped(), capped.Dropped())
 	}
 	dn, target := root.Lookup("unused"), ""
 	f.LoadInodes([]*Dentry{dn}, func() { target = dn.Inode().Rec.Target })
-	if f.settle(); target != "unused" || f.Used() != used {
+	f.settle()
+	if target != "unused" || f.Used() != used {
 		t.Errorf("read %q back; %d bytes in use, were %d", target, f.Used(), used)
 	}
 }
@@ -156,7 +160,8 @@ func TestChangeDuringAFlushStaysDirtyAndReplayWinsOverTheObject(t *testing.T) {
 	f.file(root, "other")
 	f.FlushAll()
 	f.rename(in, "new")
-	if f.settle(); len(f.DirtyDirs()) != 1 || root.DirtySince() != f.End()-1 {
+	f.settle()
+	if len(f.DirtyDirs()) != 1 || root.DirtySince() != f.End()-1 {
 		t.Fatalf("%d dirty dirfrags, the root since %d", len(f.DirtyDirs()), root.DirtySince())
 	}
 	next := start(f.objects)
@@ -166,7 +171,8 @@ func TestChangeDuringAFlushStaysDirtyAndReplayWinsOverTheObject(t *testing.T) {
 	}
 	d := next.Inode(wire.RootIno).Dir()
 	next.Fetch(d)
-	if next.settle(); d.Has("old") || !d.Has("new") || !d.Has("other") || next.err != nil {
+	next.settle()
+	if d.Has("old") || !d.Has("new") || !d.Has("other") || next.err != nil {
 		t.Errorf("entries %v, error %v", d.Sorted(), next.err)
 	}
 }
@@ -179,11 +185,13 @@ func TestNullDentryStaysWhileDirtyOrLeased(t *testing.T) {
 	f.settle()
 	lease := f.AddLease(dn, f)
 	f.FlushAll()
-	if f.settle(); dn.Dropped() {
+	f.settle()
+	if dn.Dropped() {
 		t.Fatal("dropped too early")
 	}
 	f.RemoveLease(lease)
-	if f.settle(); !dn.Dropped() {
+	f.settle()
+	if !dn.Dropped() {
 		t.Error("never dropped")
 	}
 }
@@ -202,7 +210,8 @@ func TestLargeFlushGoesInPiecesWithItsHeaderLast(t *testing.T) {
 			f.file(root, fmt.Sprint(i)).Rec.Target = strings.Repeat("x", size.bytes)
 		}
 		var stored map[string][]byte
-		for f.Flush(root); root.Flushing(); {
+		f.Flush(root)
+		for root.Flushing() {
 			before := len(stored)
 			f.env.BeginStep()
 			f.next()
@@ -234,7 +243,8 @@ func TestJournalSuppliesAHeaderThatAFlushDidNotReach(t *testing.T) {
 		f.objects[dirObject(wire.RootIno)] = &objects.Object{}
 		root.complete = false
 		f.Fetch(root)
-		if f.next(); (f.err == nil) != dirty || root.Complete() != dirty {
+		f.next()
+		if (f.err == nil) != dirty || root.Complete() != dirty {
 			t.Errorf("dirty: %v; complete: %v; error: %v", dirty, root.Complete(), f.err)
 		}
 	}
@@ -273,7 +283,8 @@ func TestDamagedRecordStopsTheRank(t *testing.T) {
 	f.apply(dirObject(f.Base().Ino()), wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: damaged})
 	next := start(f.objects)
 	next.WhenComplete(next.DirOf(next.Base()), func() { t.Error("the fetch completed") })
-	if next.settle(); next.err == nil {
+	next.settle()
+	if next.err == nil {
 		t.Error("no error")
 	}
 }

@@ -50,7 +50,8 @@ func (ch *Change) Fill(u *record.Update, segment journal.Pos) {
 		dn.version = dn.dir.Header.Version
 		u.Dentries = append(u.Dentries, record.DentryUpdate{Dir: previous.Dir, Name: dn.name})
 		rec := &u.Dentries[len(u.Dentries)-1]
-		if dn.linkage(&rec.Link); dn.kind == record.Primary {
+		dn.linkage(&rec.Link)
+		if dn.kind == record.Primary {
 			rec.Delta = dn.in.Rec.TakeDelta(previous, record.ID{Dir: rec.Dir, Version: dn.version}, dn.in.InLinksDir())
 		}
 	}
@@ -63,7 +64,8 @@ func (ch *Change) Fill(u *record.Update, segment journal.Pos) {
 // Journaled marks the objects dirty as of the entry from start to end.
 func (c *Cache) Journaled(ch *Change, start, end journal.Pos) {
 	for _, dn := range ch.dentries {
-		if c.markDirty(dn); dn.kind == record.Primary {
+		c.markDirty(dn)
+		if dn.kind == record.Primary {
 			c.account(dn.in)
 		}
 	}
@@ -76,7 +78,8 @@ func (c *Cache) Journaled(ch *Change, start, end journal.Pos) {
 // Stamp calls stamp.Object.Update for the objects.
 func (ch *Change) Stamp(pos journal.Pos, client uint64, reply journal.Pos) {
 	for _, dn := range ch.dentries {
-		if dn.Stamp.Update(pos, client, reply); dn.kind == record.Primary {
+		dn.Stamp.Update(pos, client, reply)
+		if dn.kind == record.Primary {
 			dn.in.Stamp.Update(pos, client, reply)
 		}
 	}

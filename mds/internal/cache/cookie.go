@@ -15,7 +15,8 @@ func (dn *Dentry) chooseCookie() {
 	if dn.cookie != 0 && !dn.cookieTaken() {
 		return
 	}
-	if dn.cookie = Cookie(dn.name); dn.cookieTaken() {
+	dn.cookie = Cookie(dn.name)
+	if dn.cookieTaken() {
 		dn.nextCookie()
 	}
 }

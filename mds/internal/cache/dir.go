@@ -140,7 +140,8 @@ func (c *Cache) CreateDir(in *Inode) {
 	must.Holdf(in.dir == nil, "%v has contents already", in)
 	h := record.Header{Mtime: in.Rec.Mtime, Ctime: in.Rec.Ctime}
 	if dn := in.primary; dn != nil && dn.dir.Counts() {
-		if h.OwnerMode = owners.Inner; !dn.IsFrag() {
+		h.OwnerMode = owners.Inner
+		if !dn.IsFrag() {
 			h.Owners = in.Rec.Share()
 			in.Rec.SetRstat(h.Rstat)
 			dn.dir.AddRstat(h.Rstat)

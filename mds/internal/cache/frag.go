@@ -63,7 +63,8 @@ func (d *Dir) partOf(of *Dir) {
 	if d.of != nil {
 		d.of.held--
 	}
-	if d.of = of; of != nil {
+	d.of = of
+	if of != nil {
 		of.held++
 	}
 }
@@ -177,14 +178,16 @@ func (c *Cache) takeOver(dn *Dentry, to *Dir) {
 	c.forgetName(from, dn.name)
 	if stored := !dn.IsNull() || dn.dirty; stored || from.kept[dn.name] != nil {
 		left := c.Dentry(from, dn.name)
-		if left.version, left.cookie = dn.version, dn.cookie; stored {
+		left.version, left.cookie = dn.version, dn.cookie
+		if stored {
 			c.markDirty(left)
 		}
 	}
 	dn.dir, dn.dirty, dn.version = to, false, 0
 	if old := to.names[dn.name]; old != nil {
 		must.Holdf(old.IsNull() && old.pins == 0 && len(old.leases) == 0, "%v is in use in two places", dn)
-		if c.dropDentry(old); old.dirty {
+		c.dropDentry(old)
+		if old.dirty {
 			to.changed = slices.DeleteFunc(to.changed, func(x *Dentry) bool { return x == old })
 			dn.version = old.version
 			c.markDirty(dn)

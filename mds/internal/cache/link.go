@@ -28,7 +28,8 @@ func (c *Cache) Dentry(d *Dir, name string) *Dentry {
 func (c *Cache) Bind(dn *Dentry, kind record.Kind, in *Inode) {
 	must.Holdf(dn.kind == record.Null && kind != record.Null, "bind %v: kind %d to %d", dn, dn.kind, kind)
 	dn.chooseCookie()
-	if c.attach(dn, kind, in); c.Snapshots.Bound != nil {
+	c.attach(dn, kind, in)
+	if c.Snapshots.Bound != nil {
 		c.Snapshots.Bound(dn)
 	}
 }
@@ -92,7 +93,8 @@ func (c *Cache) detach(dn *Dentry) {
 	must.Holdf(dn.kind != record.Null, "unbind %v: null", dn)
 	dn.dir.remove(dn)
 	if dn.kind == record.Remote {
-		if dn.more = nil; dn.in != nil {
+		dn.more = nil
+		if dn.in != nil {
 			dn.in.dropRemote(dn)
 		}
 	} else if dn.in != nil {

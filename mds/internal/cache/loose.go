@@ -42,7 +42,8 @@ func (c *Cache) noteIdle(dn *Dentry) {
 func (c *Cache) DropIdle() {
 	c.env.Work(len(c.idle))
 	for _, dn := range c.idle {
-		switch dn.idle = false; {
+		dn.idle = false
+		switch {
 		case dn.dropped || dn.embedsInode() || dn.dirty:
 		case dn.IsNull() && (dn.dir.complete || !c.log.Writable()):
 			if c.mayDrop(dn) {

@@ -55,7 +55,8 @@ func (d *Dir) Replace(old, current record.Rstat) {
 	old.Owners, current.Owners = "", ""
 	d.Header.Sub(old)
 	d.Header.Add(current)
-	if d.addOwners(change); d.owners != nil && d.owners.wholeIn != 0 {
+	d.addOwners(change)
+	if d.owners != nil && d.owners.wholeIn != 0 {
 		d.owners.unjournaled = d.owners.unjournaled.Plus(change)
 	}
 }
@@ -67,7 +68,8 @@ func (d *Dir) addOwners(change owners.Table) {
 		d.Header.Owners = d.Header.Owners.Plus(change)
 	default:
 		x := d.ownerChanges()
-		if x.unmerged.Add(change); len(x.unmerged) > 8+len(d.Header.Owners)/64 {
+		x.unmerged.Add(change)
+		if len(x.unmerged) > 8+len(d.Header.Owners)/64 {
 			d.Stored()
 		}
 	}
@@ -138,7 +140,8 @@ func (dn *Dentry) Share() owners.Table {
 // Counted returns the dentry's share of its directory's statistics.
 func (dn *Dentry) Counted() record.Rstat {
 	n := dn.statistics()
-	if n.Owners = ""; dn.dir.Counts() || dn.IsFrag() {
+	n.Owners = ""
+	if dn.dir.Counts() || dn.IsFrag() {
 		n.Owners = dn.Share()
 	}
 	return n

@@ -62,7 +62,8 @@ func (c *Cache) Replay(e *record.Entry, start, end journal.Pos) error {
 				return err
 			}
 			c.markDirDirty(d, start, end)
-			if d.partOf(nil); h.Of != 0 {
+			d.partOf(nil)
+			if h.Of != 0 {
 				d.partOf(c.stubDir(h.Of)) // the entry has that header too
 			}
 		}

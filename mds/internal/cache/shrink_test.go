@@ -44,7 +44,8 @@ func TestDirfragKeepsNoMemoryForEvictedEntries(t *testing.T) {
 		if i == 0 {
 			f.entries = append(make([][]byte, 0, 2*dirs*files), f.entries...)
 		}
-		if clear(f.entries); i == 0 { // the cache's own tables have their size by now
+		clear(f.entries)
+		if i == 0 { // the cache's own tables have their size by now
 			before = liveHeap()
 		}
 	}

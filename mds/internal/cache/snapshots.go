@@ -19,7 +19,8 @@ func MayWrite(rec *caps.Record) bool { return rec.Mapped || rec.Issued&caps.AnyW
 
 // NoteCap follows a change of one of the inode's caps.
 func (in *Inode) NoteCap(rec *caps.Record) {
-	if in.Caps.Note(rec); MayWrite(rec) {
+	in.Caps.Note(rec)
+	if MayWrite(rec) {
 		in.addWritable()
 	} else {
 		in.reviewWritable()
@@ -28,7 +29,8 @@ func (in *Inode) NoteCap(rec *caps.Record) {
 
 // SetProbing records whether the rank is finding out how far a lost client has written.
 func (in *Inode) SetProbing(on bool) {
-	if in.file.Probing = on; on {
+	in.file.Probing = on
+	if on {
 		in.addWritable()
 	} else {
 		in.reviewWritable()

@@ -67,7 +67,8 @@ func (c *Warm) Flushed(before Checkpoint, pos journal.Pos) {
 		}
 	}
 	c.dirty = slices.DeleteFunc(c.dirty, func(d *Dir) bool {
-		if d.dirty, d.since = d.last > pos, max(d.since, pos); !d.dirty {
+		d.dirty, d.since = d.last > pos, max(d.since, pos)
+		if !d.dirty {
 			d.changed = nil
 		}
 		return !d.dirty
@@ -87,7 +88,8 @@ func (c *Warm) clean(dn *Dentry, flushed uint64) bool {
 	if dn.version > flushed {
 		return false
 	}
-	if dn.dirty = false; dn.kind != record.Primary {
+	dn.dirty = false
+	if dn.kind != record.Primary {
 		c.noteIdle(dn)
 	} else {
 		dn.indexed = true

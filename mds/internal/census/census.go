@@ -82,7 +82,8 @@ func (c *Census) Watch(in *cache.Inode) {
 
 // Review takes a directory with a header, and corrects its mode soon if that is outdated.
 func (c *Census) Review(dir *cache.Inode) {
-	if c.Watch(dir); wantedMode(dir, unknown) != dir.Dir().Header.OwnerMode {
+	c.Watch(dir)
+	if wantedMode(dir, unknown) != dir.Dir().Header.OwnerMode {
 		c.push(job{ino: dir.Ino()})
 	}
 }

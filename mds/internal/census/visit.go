@@ -37,7 +37,8 @@ func (c *Census) begin(j job) {
 			(&visit{Census: c, job: j, in: at.Inode}).resume()
 			return
 		}
-		if c.visits--; j.forwards && at.Rank != wire.NoRank {
+		c.visits--
+		if j.forwards && at.Rank != wire.NoRank {
 			c.Peers.Send(at.Rank, 0, &wire.CountOwners{Ino: j.ino, On: j.parent == counts})
 		}
 	})
@@ -101,7 +102,8 @@ func isFinished(d *cache.Dir) bool {
 
 // look remembers the cached entries, and lists some whose inodes it has yet to see.
 func (v *visit) look(d *cache.Dir) (unread []*cache.Dentry) {
-	if v.Env.Work(d.Len()); v.seen == nil {
+	v.Env.Work(d.Len())
+	if v.seen == nil {
 		v.seen = make(map[string]entry, d.Len())
 	}
 	for dn := range d.Ascend {

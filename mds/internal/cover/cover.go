@@ -135,7 +135,8 @@ func (c *Cover) of(marks []record.Mark, in *cache.Inode) []record.Mark {
 		if in == nil || in.IsStub() {
 			return c.add(marks, record.Mark{ID: c.Table.Last})
 		}
-		if marks = c.own(marks, in); in.IsDir() {
+		marks = c.own(marks, in)
+		if in.IsDir() {
 			marks = c.add(marks, record.Mark{Root: in.Ino(), ID: c.Table.Last})
 		}
 	}

@@ -99,7 +99,8 @@ func (p *part) placeInode(ent *update.Entry, x *inodeChange, dirPath string) {
 	case rec.Nlink == 0:
 		p.Unlinked(in, nil)
 		p.AddPrimary(ent, in, p.Cache.StrayDir(x.Ino))
-		if rec.Backs = nil; !in.IsDir() {
+		rec.Backs = nil
+		if !in.IsDir() {
 			p.dropCharge(in)
 		}
 		p.Migrator.Rejoined(ent, in)

@@ -37,7 +37,8 @@ func newRank(n wire.Rank) *rank {
 
 // deliver passes the messages of r to its peer.
 func (r *rank) deliver(to *rank) {
-	for r.Flush(); len(r.ToPeers) > 0; r.ToPeers = r.ToPeers[1:] {
+	r.Flush()
+	for ; len(r.ToPeers) > 0; r.ToPeers = r.ToPeers[1:] {
 		to.txns.Handle(r.Env.Rank, r.ToPeers[0])
 	}
 	to.Flush()
@@ -67,7 +68,8 @@ func TestPreparedPartSharesIversionWithOtherUpdates(t *testing.T) {
 		return errno.OK
 	}))
 	other := b.Client(2)
-	if b.Send(other, wire.Request{Op: wire.OpSetattr}); len(other.Parked) != 0 {
+	b.Send(other, wire.Request{Op: wire.OpSetattr})
+	if len(other.Parked) != 0 {
 		t.Fatal("an unrelated update waits for the coordinator")
 	}
 	if l := b.Version(file); len(l.Owners()) != 1 || b.txns.Holder(l.Owners()[0], "") == nil {
@@ -90,7 +92,8 @@ func TestPreparedPartSharesIversionWithOtherUpdates(t *testing.T) {
 func TestEndOfTheSessionAborts(t *testing.T) {
 	a, b, file, _ := prepareLink()
 	a.Kill(a.Sessions.Get(1))
-	if a.deliver(b); file.Rec.Nlink != 1 || !b.Version(file).Idle() || a.txns.Len()+b.txns.Len() != 0 {
+	a.deliver(b)
+	if file.Rec.Nlink != 1 || !b.Version(file).Idle() || a.txns.Len()+b.txns.Len() != 0 {
 		t.Errorf("%d links, iversion held by %v", file.Rec.Nlink, b.Version(file).Owners())
 	}
 }
@@ -98,7 +101,8 @@ func TestEndOfTheSessionAborts(t *testing.T) {
 func TestInvalidPartIsRefused(t *testing.T) {
 	b := newRank(1)
 	b.txns.Handle(0, &wire.Prepare{ID: 1, Inodes: []wire.InodeChange{{Ino: wire.RootIno}}})
-	if b.Flush(); b.txns.Len() != 0 || errno.Code(b.ToPeers[0].(*wire.Prepared).Errno) != errno.EIO {
+	b.Flush()
+	if b.txns.Len() != 0 || errno.Code(b.ToPeers[0].(*wire.Prepared).Errno) != errno.EIO {
 		t.Errorf("vote %+v", b.ToPeers[0])
 	}
 }

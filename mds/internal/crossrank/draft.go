@@ -50,7 +50,8 @@ func (t *transaction) draft() errno.Code {
 		d.failIf(namespace.Rebound(q, was.Ino, 0), errno.EAGAIN)
 		d.failIf(was.Type == record.ModeDir, errno.EISDIR)
 		d.name(name, was, wire.Lead{})
-		if d.inode(was, name, link{}); was.Ino != 0 {
+		d.inode(was, name, link{})
+		if was.Ino != 0 {
 			d.at(was.At).Inodes[0].Unused = q.Condition()
 		}
 	case wire.OpLink:
@@ -189,7 +190,8 @@ func (t *transaction) located(l wire.Lead) wire.Lead {
 }
 
 func (t *transaction) targetOf(dn *cache.Dentry) (target wire.Lead, e errno.Code) {
-	if target, _ = t.target(dn); dn.IsForeignDir() {
+	target, _ = t.target(dn)
+	if dn.IsForeignDir() {
 		_, e = t.q.SubtreeOf(dn)
 	} else if dn.IsForeignFile() {
 		target = t.located(target)

@@ -85,7 +85,8 @@ func (p *part) plan(q *request.Request, version locker.Mode) errno.Code {
 		if e := p.planName(q, n); e != errno.OK {
 			return e
 		}
-		if q.HoldVersion(n.dn, version); n.changes() {
+		q.HoldVersion(n.dn, version)
+		if n.changes() {
 			q.HoldVersion(n.dn.Parent(), locker.Wr) // changes of its other entries go on
 		}
 	}
@@ -127,7 +128,8 @@ func (p *part) planName(q *request.Request, n *nameChange) errno.Code {
 	if e != errno.OK {
 		return e
 	}
-	switch q.Locks.X(&n.dn.Lock[0]); {
+	q.Locks.X(&n.dn.Lock[0])
+	switch {
 	case isFrag(n.Name) && n.Was.Ino != 0:
 		q.XLockAll(dir) // the fragment's entries change under these locks
 	case !isFrag(n.Name) && n.changes():
@@ -164,7 +166,8 @@ func (p *part) planInode(q *request.Request, x *inodeChange) (e errno.Code) {
 	if e = q.RecallBelow(x.in); e != errno.OK {
 		return e
 	}
-	if p.LockLinks(q, x.in); !p.has(x.in.Primary()) {
+	p.LockLinks(q, x.in)
+	if !p.has(x.in.Primary()) {
 		q.Locks.X(&q.PinDentry(x.in.Primary()).Lock[0])
 	}
 	if e = q.FetchHeader(x.in); e == errno.OK && x.Got.None() { // its statistics go to the new name

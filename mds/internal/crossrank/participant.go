@@ -48,7 +48,8 @@ func (x *Participation) Apply(*request.Request) errno.Code {
 	if vote.Errno != 0 {
 		return x.refuse(vote)
 	}
-	if x.part.Locked(x, vote.Found, x.part.dirPath()); x.Redo() {
+	x.part.Locked(x, vote.Found, x.part.dirPath())
+	if x.Redo() {
 		return errno.OK
 	}
 	return errno.Detached

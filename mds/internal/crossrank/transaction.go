@@ -137,7 +137,8 @@ func (t *transaction) Apply(q *request.Request) errno.Code {
 	if e != errno.OK {
 		return e
 	}
-	if t.commit(whiteout); q.IsInternal() {
+	t.commit(whiteout)
+	if q.IsInternal() {
 		t.DetachFrags(q.Ino)
 		return errno.OK
 	}
@@ -186,7 +187,8 @@ func (t *transaction) onRefusal(from wire.Rank, m *wire.Prepared) errno.Code {
 	case e != errno.EAGAIN && e != errno.EXDEV:
 		return t.refuse(e)
 	}
-	switch t.refused = errno.OK; {
+	t.refused = errno.OK
+	switch {
 	case !m.Name.None():
 		if (m.Name.Dir == t.q.NewDir || m.Name.Dir == t.dstFrag.Ino) && m.Name.Name == t.q.NewName {
 			t.dst = m.Found

@@ -76,7 +76,8 @@ func newModel() *model {
 
 func (w *model) deliver(queue *[]locker.Msg, from int, to *modelRank) {
 	m := (*queue)[0]
-	if *queue = (*queue)[1:]; !to.thawed {
+	*queue = (*queue)[1:]
+	if !to.thawed {
 		w.err = to.isnap.engine.Receive(to.isnap.lock(), wire.Rank(from), m)
 	}
 }

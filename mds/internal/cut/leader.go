@@ -141,7 +141,8 @@ func (l *Leader) OnAnswer(from wire.Rank, m *wire.SnapAnswer) {
 		m.Grown = nil // the answer of its own rank comes in every step
 	}
 	if i := slices.Index(l.waiting, from); i >= 0 && m.Round == l.round.Round {
-		if l.waiting, l.answers = slices.Delete(l.waiting, i, i+1), append(l.answers, m); m.Failure != "" {
+		l.waiting, l.answers = slices.Delete(l.waiting, i, i+1), append(l.answers, m)
+		if m.Failure != "" {
 			l.failure = fmt.Sprintf("rank %d: %s", from, m.Failure)
 		}
 	}
@@ -204,7 +205,8 @@ func (a *attempt) then(next func()) func() {
 }
 
 func (a *attempt) readReports() {
-	if a.roots = nil; a.Own.freeze == nil {
+	a.roots = nil
+	if a.Own.freeze == nil {
 		a.failure = "the tree could not be stored in time"
 		return
 	}
@@ -217,7 +219,8 @@ func (a *attempt) readReports() {
 	}
 	for i := range a.outcomes {
 		o := &a.outcomes[i]
-		if o.Row.Barrier, o.Row.Created = barrier, a.Own.Env.Wall; len(reports[o.Row.Root]) == 0 && o.Errno == errno.OK {
+		o.Row.Barrier, o.Row.Created = barrier, a.Own.Env.Wall
+		if len(reports[o.Row.Root]) == 0 && o.Errno == errno.OK {
 			o.Errno, o.Reason = errno.ESTALE, "no rank has the directory"
 		}
 		for _, r := range reports[o.Row.Root] {

@@ -221,7 +221,8 @@ func (p *Participant) followLock() {
 func (p *Participant) thaw() {
 	f := p.freeze
 	p.freeze, p.task, p.Cover.Freeze, p.Cache.Snapshots.HoldsFlush, p.Cover.Table.Withheld = nil, nil, nil, nil, 0
-	if p.Env.Timers.Stop(&p.deadline); f == nil {
+	p.Env.Timers.Stop(&p.deadline)
+	if f == nil {
 		return
 	}
 	f.isnap.abandon()
@@ -242,7 +243,8 @@ func (p *Participant) thaw() {
 func (p *Participant) Run() bool {
 	switch {
 	case p.freeze != nil && (!p.Env.Active() || p.Log.Draining()), p.deadline.Due(p.Env.Now) && !p.Bugs.NeverThawsAlone: // SN8
-		if p.thaw(); p.answer == nil {
+		p.thaw()
+		if p.answer == nil {
 			p.reply("it took too long")
 		}
 	case p.task == nil:

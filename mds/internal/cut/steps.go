@@ -106,7 +106,8 @@ func (f *freeze) findRoots() func() bool {
 		if in.IsFrag() || subtree.WasFrag(in) {
 			return
 		}
-		if f.roots[in.Ino()] = in; earlier[in.Ino()] == nil {
+		f.roots[in.Ino()] = in
+		if earlier[in.Ino()] == nil {
 			f.Caps.Announce(in) // see ShowsEmbedded
 		}
 		if f.sealed { // earlier, a pin would block an export that the cut waits for
@@ -215,7 +216,8 @@ func (f *freeze) flush() func() bool {
 		if f.sealed && f.Bugs.LastChangesUnstored {
 			return false
 		}
-		if f.worked = true; !d.Dirty() || d.DirtySince() >= end {
+		f.worked = true
+		if !d.Dirty() || d.DirtySince() >= end {
 			return false
 		}
 		f.flushing = true

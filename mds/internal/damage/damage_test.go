@@ -45,7 +45,8 @@ func TestABadEntryFailsAloneUpToALimit(t *testing.T) {
 	if !l.FailsOn(7, "sound") {
 		t.Error("the failures of one directory have no limit")
 	}
-	if l.RetryAll(); l.FailsOn(7, "0") || !l.Empty() {
+	l.RetryAll()
+	if l.FailsOn(7, "0") || !l.Empty() {
 		t.Errorf("left after a repair: %v", l.Records())
 	}
 }
@@ -54,14 +55,17 @@ func TestAStuckWaitEndsOnce(t *testing.T) {
 	var l Ledger
 	stuck, runs := false, 0
 	done := l.OrWhen(func() bool { return stuck }, func() { runs++ })
-	if l.EndStuckWaits(); runs != 0 {
+	l.EndStuckWaits()
+	if runs != 0 {
 		t.Fatal("it has ended without being stuck")
 	}
 	stuck = true
-	if l.EndStuckWaits(); runs != 1 {
+	l.EndStuckWaits()
+	if runs != 1 {
 		t.Fatal("it has not ended")
 	}
-	if done(); runs != 1 {
+	done()
+	if runs != 1 {
 		t.Error("the late read has ended it again")
 	}
 }

@@ -97,7 +97,8 @@ func TestLatestWaiterIsRefusedByItsOwnRank(t *testing.T) {
 	ranks[0].Schedule(1)
 	for i, r := range ranks {
 		peer, now := ranks[1-i], ticks.Next()
-		for r.Tick(now); len(r.sent) > 0; r.sent, peer.sent = r.sent[1:], nil {
+		r.Tick(now)
+		for ; len(r.sent) > 0; r.sent, peer.sent = r.sent[1:], nil {
 			peer.OnQuery(wire.Rank(r.id), r.sent[0].(*wire.LocksAsk), now)
 			r.OnAnswer(wire.Rank(peer.id), peer.sent[0].(*wire.LocksSaid), now)
 		}

@@ -93,8 +93,11 @@ func (d *Detector) Tick(now int64) {
 	}
 	if s := d.search; s != nil {
 		s.silent, s.awaited = append(s.silent, s.awaited...), nil
-	} else if d.due = 0; d.imported || len(d.Host.Peers()) > 0 {
-		d.start(now)
+	} else {
+		d.due = 0
+		if d.imported || len(d.Host.Peers()) > 0 {
+			d.start(now)
+		}
 	}
 	d.advance(now)
 }

@@ -44,7 +44,8 @@ func (s *Service) Start(q *request.Request) {
 	if q.Op == wire.OpLookup {
 		q.Handler = (*wake)(s)
 	}
-	if q.Run(); !ref.Alive() || q.Replied() {
+	q.Run()
+	if !ref.Alive() || q.Replied() {
 		return
 	}
 	b := s.backlogOf(client)
@@ -131,7 +132,8 @@ func (s *async) Plan(q *request.Request) errno.Code {
 			return s.report(q, errno.EINVAL)
 		}
 	}
-	if q.Locks.Begin(); q.Op == wire.OpRmdir && q.In != nil { // Fx does not cover other ranks' replicas
+	q.Locks.Begin()
+	if q.Op == wire.OpRmdir && q.In != nil { // Fx does not cover other ranks' replicas
 		q.Locks.X(s.Tree.Replicas.Ancestors.Lock(q.In))
 	}
 	if q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 { // the lock keeps I/O out until the data is gone
@@ -187,7 +189,8 @@ func (s *async) Apply(q *request.Request) errno.Code {
 	now := p.Env.Wall
 	p.Env.Wall = q.Attr.Ctime
 	e := p.Handler(q.Op).Apply(q)
-	if p.Env.Wall = now; e != errno.OK && e != errno.Detached {
+	p.Env.Wall = now
+	if e != errno.OK && e != errno.Detached {
 		return s.report(q, e)
 	}
 	if q.Dn == nil {

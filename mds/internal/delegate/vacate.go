@@ -73,7 +73,8 @@ func (t *tenants) addCaps(in *cache.Inode) bool {
 			}
 			t.recalls = append(t.recalls, tenant{s, []wire.Ino{t.dir.Ino()}})
 		}
-		if t.count++; in != t.dir {
+		t.count++
+		if in != t.dir {
 			t.recalls[i].inos = append(t.recalls[i].inos, in.Ino())
 		}
 	}

@@ -106,12 +106,14 @@ func (x *fixture) finish(t *testing.T) {
 
 func TestEntriesStayVisibleThroughSplitsAndMerges(t *testing.T) {
 	x := setup()
-	if x.finish(t); len(x.dir.Frags()) <= Fanout {
+	x.finish(t)
+	if len(x.dir.Frags()) <= Fanout {
 		t.Fatalf("%d fragments", len(x.dir.Frags()))
 	}
 	x.limits = Limits{Split: 4 * entries, Merge: 2 * entries}
 	x.frags.Consider(x.dir)
-	if x.finish(t); len(x.dir.Frags()) != 0 || x.dir.Inode().Pins() != 0 {
+	x.finish(t)
+	if len(x.dir.Frags()) != 0 || x.dir.Inode().Pins() != 0 {
 		t.Errorf("%d fragments and %d pins are left", len(x.dir.Frags()), x.dir.Inode().Pins())
 	}
 }
@@ -123,13 +125,15 @@ func TestMoveYieldsAndIsResumedByALookup(t *testing.T) {
 		t.Fatal("a batch moved before the last was durable, or on full OSDs")
 	}
 	x.frozen = true
-	if x.frags.MoveBatch(x.end, false); !x.frags.Idle() {
+	x.frags.MoveBatch(x.end, false)
+	if !x.frags.Idle() {
 		t.Fatal("the move goes on in a frozen directory")
 	}
 	x.frozen = false
 	_, wait := x.frags.DirFor(x.dir, "1")
 	wait(func() {})
-	if x.finish(t); x.dir.Header.From != 0 {
+	x.finish(t)
+	if x.dir.Header.From != 0 {
 		t.Error("the move was not finished")
 	}
 }

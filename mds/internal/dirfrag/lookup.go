@@ -170,7 +170,8 @@ func (f *Fragmenter) List(d *cache.Dir, w *Listing, from uint64, n int) Wait {
 		case wait == nil:
 		case found == 0:
 			if w.from != w.End {
-				if w.from = w.End; !w.passed {
+				w.from = w.End
+				if !w.passed {
 					w.passed, w.change = true, d.Header.Change
 				}
 			}

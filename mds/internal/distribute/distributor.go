@@ -126,7 +126,8 @@ func (j *job) step() {
 	if in == nil || in.IsStub() {
 		j.waiting = true
 		j.Open(j.ino, func(in *cache.Inode) {
-			if j.resume(); in == nil {
+			j.resume()
+			if in == nil {
 				j.end(errno.ESTALE)
 			}
 		})
@@ -172,7 +173,8 @@ func (j *job) split(d *cache.Dir) bool {
 		return false
 	}
 	_, wait := j.Frags.FragDir(d, widest)
-	if j.await(wait); wait == nil {
+	j.await(wait)
+	if wait == nil {
 		j.Frags.Split(d, widest)
 	}
 	return true
@@ -207,7 +209,8 @@ func (j *job) export(d *cache.Dir) {
 		failure = cmp.Or(e, failure)
 		if running--; running == 0 {
 			j.Env.Timers.Stop(&j.next)
-			if j.resume(); failure != errno.OK {
+			j.resume()
+			if failure != errno.OK {
 				j.retry(failure)
 			}
 		}

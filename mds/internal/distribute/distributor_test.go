@@ -62,7 +62,8 @@ func TestFragmentsGoTogetherAndFailuresAreRetried(t *testing.T) {
 			shares[mv.To]++
 			rec.done[i](errno.ETIMEDOUT)
 		}
-		if f.Env.Now += retryNs; shares != [4]int{0, 2, 2, 2} {
+		f.Env.Now += retryNs
+		if shares != [4]int{0, 2, 2, 2} {
 			t.Fatalf("exports by rank: %v", shares)
 		}
 	}
@@ -77,7 +78,8 @@ func TestIdleFragmentReturns(t *testing.T) {
 	f.Subtrees.Set(record.Subtree{Ino: 2 << 40, State: record.Imported, Rank: 1, Name: cache.FragName(0)})
 	for i := range idleIntervals + 5 {
 		f.Env.Now++
-		if d.ReturnIdle(1, 100); len(rec.moves) != i/idleIntervals {
+		d.ReturnIdle(1, 100)
+		if len(rec.moves) != i/idleIntervals {
 			t.Fatalf("interval %d: %+v", i, rec.moves)
 		}
 	}

@@ -78,7 +78,8 @@ func (d *Distributor) ReturnIdle(intervalNs int64, maxEntries uint64) bool {
 		if row.Idle > idleIntervals && !d.returning && d.Subtrees.Export(row.Ino) == nil && d.Env.InService(row.Rank) {
 			d.returning = true
 			d.Migrator.Start(migrate.Move{Ino: row.Ino, To: row.Rank, Why: "nobody uses it"}, func(e errno.Code) {
-				if d.returning, row.Idle = false, 0; e == errno.EBUSY {
+				d.returning, row.Idle = false, 0
+				if e == errno.EBUSY {
 					row.Idle = idleIntervals - 2 // it is being merged
 				}
 			})

@@ -24,10 +24,12 @@ func TestMapWaitEndsAtItsDeadlineOrANewMap(t *testing.T) {
 	e, woken := Env{Now: 10}, 0
 	e.OnNextMap(10, func() { woken++ })
 	e.OnNextMap(20, func() { woken++ })
-	if e.WakeMapWaiters(false); woken != 1 || e.Timers.Next() != 20 {
+	e.WakeMapWaiters(false)
+	if woken != 1 || e.Timers.Next() != 20 {
 		t.Errorf("at the first deadline: %d woken, next tick %d", woken, e.Timers.Next())
 	}
-	if e.WakeMapWaiters(true); woken != 2 || e.Timers.Next() != 0 {
+	e.WakeMapWaiters(true)
+	if woken != 2 || e.Timers.Next() != 0 {
 		t.Errorf("with a new map: %d woken, next tick %d", woken, e.Timers.Next())
 	}
 }

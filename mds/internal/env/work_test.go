@@ -12,7 +12,8 @@ func TestTurnEndsAndAsksForAnotherStep(t *testing.T) {
 	if done != TurnWork/4 || e.StepWork() != MaxStepWork+TurnWork || e.Timers.Next() == 0 {
 		t.Errorf("%d items, %d units, next tick %d", done, e.StepWork(), e.Timers.Next())
 	}
-	if e.BeginStep(); e.StepWork() != 0 {
+	e.BeginStep()
+	if e.StepWork() != 0 {
 		t.Errorf("a step begins with %d units", e.StepWork())
 	}
 }
@@ -28,7 +29,8 @@ func TestJobsTakeTurnsAndNewOnesWaitInALongStep(t *testing.T) {
 	}
 	for e.Jobs() > 0 {
 		e.BeginStep()
-		if e.RunJobs(); e.StepWork() > TurnWork || visited[0] > visited[9]+2*TurnWork {
+		e.RunJobs()
+		if e.StepWork() > TurnWork || visited[0] > visited[9]+2*TurnWork {
 			t.Fatalf("a tick did %d units: %v", e.StepWork(), visited)
 		}
 	}

@@ -132,7 +132,8 @@ func (g *Guard) namedInode(q *request.Request, slot int, ino wire.Ino) (confine.
 	case !n.finding:
 		n.finding = true
 		g.find(scope, ino, ref.Alive, func(in confine.Inode) {
-			if n.found[slot], n.finding = &in, false; ref.Alive() {
+			n.found[slot], n.finding = &in, false
+			if ref.Alive() {
 				q.Wake()
 			}
 		})

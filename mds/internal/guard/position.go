@@ -113,7 +113,8 @@ func (g *Guard) walk(scope confine.Scope, ino wire.Ino, gaps []gap) (confine.Pos
 		case m.Is(record.Imported) && g.gaveUp():
 			return scope.Descend(scope.Locate(m.Path), g.names), gaps
 		case m.Is(record.Imported):
-			if ino = m.Parent; !m.ImportedFrag() {
+			ino = m.Parent
+			if !m.ImportedFrag() {
 				g.names = append(g.names, m.Name)
 			}
 		case in == nil || in.IsStub() || in.Primary() == nil:

@@ -54,7 +54,8 @@ func (d *ReadDelegations) Run() bool {
 			delete(d.files, dir)
 			dir.Caps.Tighten()
 			d.caps.Env.Do(env.Each(files, func(file *cache.Inode) {
-				if delete(d.waiting, file); !file.Dropped() {
+				delete(d.waiting, file)
+				if !file.Dropped() {
 					d.caps.Refresh(file)
 				}
 			}, nil))
@@ -82,7 +83,8 @@ func (d *ReadDelegations) Wake(in *cache.Inode, s *sessions.Session) (*wire.Inod
 	rec.Pending, rec.Issued = rec.Pending|wire.DormantCaps, rec.Issued|wire.DormantCaps
 	rec.Show(0)
 	in.NoteCap(rec)
-	if c.Refresh(in); c.allowed(in, rec).Has(rec.Pending) { // else the trace has the revoke
+	c.Refresh(in)
+	if c.allowed(in, rec).Has(rec.Pending) { // else the trace has the revoke
 		c.Trace.Reply(s, rec)
 	}
 	st := &wire.InodeStat{Cap: c.wireCap(rec), Valid: wire.MaskAll}

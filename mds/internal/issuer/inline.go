@@ -73,10 +73,12 @@ func (c *Caps) Moving(in *cache.Inode) bool {
 func (c *Caps) MoveInline(in *cache.Inode, done func()) {
 	m := &c.moves
 	if !c.Moving(in) {
-		if in.Pin(); m.waiters == nil {
+		in.Pin()
+		if m.waiters == nil {
 			m.waiters = map[*cache.Inode][]func(){}
 		}
-		if m.waiters[in] = nil; len(m.waiters)-len(m.queue) > maxMoves {
+		m.waiters[in] = nil
+		if len(m.waiters)-len(m.queue) > maxMoves {
 			m.queue = append(m.queue, in)
 		} else {
 			c.startMove(in)

@@ -96,7 +96,8 @@ func TestEveryRevokeEnds(t *testing.T) {
 				f.Env.OSDMap = nil
 			}
 			f.Env.Timers.Tick(f.Env.Now)
-			if f.Caps.Tick(); f.Caps.Stats().Repeats > repeats {
+			f.Caps.Tick()
+			if f.Caps.Stats().Repeats > repeats {
 				log = append(log, fmt.Sprint("repeat@", at))
 				if c.answers {
 					f.answer(wire.CapUpdate{})
@@ -109,7 +110,8 @@ func TestEveryRevokeEnds(t *testing.T) {
 			if alive && !f.client.Alive() {
 				log = append(log, fmt.Sprint("evict@", at))
 			}
-			if f.Flush(); reply() != nil {
+			f.Flush()
+			if reply() != nil {
 				log = append(log, fmt.Sprint("free@", at))
 			}
 		}
@@ -147,7 +149,8 @@ func TestSizeRecoveryKeepsAnExplicitMtimeUnlessTheFileHasGrown(t *testing.T) {
 		f.Caps.Env.Wall = wire.Time{Sec: 100}
 		rec := &f.file.Rec
 		rec.Size, rec.Mtime, rec.Ctime, rec.TimeSeq = size, explicit, wire.Time{Sec: 50}, 1
-		if f.Caps.Fence(f.client); (rec.Mtime == explicit) != kept || rec.Ctime.Sec != 100 {
+		f.Caps.Fence(f.client)
+		if (rec.Mtime == explicit) != kept || rec.Ctime.Sec != 100 {
 			t.Errorf("from size %d: mtime %v, ctime %v", size, rec.Mtime, rec.Ctime)
 		}
 	}
@@ -160,7 +163,8 @@ func TestOnlyTheLatestAckEndsALease(t *testing.T) {
 	reply := f.xlock(&dn.Lock[0])
 	for _, l := range []*wire.Lease{first, latest} {
 		leases.OnAck(f.client, &wire.LeaseAck{Dir: l.Dir, Name: l.Name, Seq: l.Seq})
-		if f.Flush(); (reply() != nil) != (l == latest) {
+		f.Flush()
+		if (reply() != nil) != (l == latest) {
 			t.Errorf("after the ack of lease %d: reply %v", l.Seq, reply())
 		}
 	}
@@ -175,7 +179,8 @@ func TestKeptNamesDuringASplit(t *testing.T) {
 	reply := f.xlock(&f.Root.Lock[cache.LockFile])
 	f.Root.Dir().Header.From = f.Root.Ino()
 	f.answer(wire.CapUpdate{Names: []string{dn.Name()}})
-	if f.Flush(); reply() == nil || dn.LeaseOf(f.client) == nil {
+	f.Flush()
+	if reply() == nil || dn.LeaseOf(f.client) == nil {
 		t.Errorf("reply %v, leases %v", reply(), dn.Leases())
 	}
 }

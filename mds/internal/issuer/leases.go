@@ -95,7 +95,8 @@ func (x *Leases) grant(dn *cache.Dentry, s *sessions.Session, kept bool) *wire.L
 func (x *Leases) Reissue(dn *cache.Dentry) {
 	_, changing := dn.Lock[0].NextX()
 	for _, l := range dn.Leases() {
-		if l.Kept = l.Kept && changing; !l.HolderIsNext() && !leaseAllowed(dn, l.Holder.ID()) {
+		l.Kept = l.Kept && changing
+		if !l.HolderIsNext() && !leaseAllowed(dn, l.Holder.ID()) {
 			x.Revoke(l)
 		}
 	}
@@ -227,7 +228,8 @@ func (x *Leases) releaseFs(in *cache.Inode, client uint64) {
 	if held.leases--; held.leases > 0 {
 		return
 	}
-	if delete(clients, client); len(clients) == 0 {
+	delete(clients, client)
+	if len(clients) == 0 {
 		delete(x.heldFs, in.Dir())
 	}
 	if rec := in.Caps.Get(client); rec != nil && rec.Current(held.answer.CapID, held.answer.Mseq) {

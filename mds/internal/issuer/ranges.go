@@ -149,7 +149,8 @@ func (z *Sizes) Check(done func()) {
 
 // WhenIdle follows Check. It calls idle whenever no probe is left.
 func (z *Sizes) WhenIdle(idle func()) {
-	if z.idle = idle; z.probes == 0 {
+	z.idle = idle
+	if z.probes == 0 {
 		idle()
 	}
 }
@@ -175,7 +176,8 @@ func (z *Sizes) claimForWriter(in *cache.Inode) {
 func (z *Sizes) probe(in *cache.Inode) {
 	f := in.EnsureFile()
 	// A writer that was fenced during a probe may have written to objects that it had passed.
-	if f.ProbeAgain = f.Probing; f.Probing || in.Purging {
+	f.ProbeAgain = f.Probing
+	if f.Probing || in.Purging {
 		return
 	}
 	in.SetProbing(true)

@@ -58,7 +58,8 @@ func (g *Regions) claim(rec *caps.Record, claim *caps.Region) {
 func (g *Regions) forget(in *cache.Inode, rec *caps.Record) {
 	if d := g.files[rec.Ino]; d != nil {
 		delete(d.claimed, rec.Client)
-		if delete(d.held, rec.Client); in.Caps.Len() == 0 {
+		delete(d.held, rec.Client)
+		if in.Caps.Len() == 0 {
 			delete(g.files, rec.Ino)
 		}
 	}
@@ -80,7 +81,8 @@ func (g *Regions) plan(in *cache.Inode) {
 			clients, claims = append(clients, rec.Client), append(claims, d.claimed[rec.Client])
 		}
 	}
-	if clear(d.planned); len(d.claimed)+len(d.held) == 0 {
+	clear(d.planned)
+	if len(d.claimed)+len(d.held) == 0 {
 		delete(g.files, uint64(in.Ino()))
 	} else if len(clients) > 1 && in.Caps.LonerOf() == 0 {
 		for i, region := range caps.Divide(claims) {

@@ -181,7 +181,8 @@ func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 	v := &in.Rec
 	st.Ino, st.Attr, st.Target, st.Flags = v.Ino, in.Attr(), v.Target, v.Flags()
 	st.Realm, st.Embedded = c.Subtrees.Realm(in), c.ShowsEmbedded(in)
-	if st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq; in.IsReg() {
+	st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq
+	if in.IsReg() {
 		showLayout(s, v, st)
 		st.ContentVersion = c.contentVersion(in, s, st.Cap)
 		st.HeldElsewhere = v.Nlink == 0 && in.Caps.Len() > 1 // one is that of s
@@ -213,10 +214,12 @@ func (c *Caps) Send(s *sessions.Session, in *cache.Inode, rec *caps.Record, op w
 	case wire.CapGrantOp:
 		c.stats.Grants++
 	}
-	if m.Stat.Valid = c.Current(in); in.IsDir() {
+	m.Stat.Valid = c.Current(in)
+	if in.IsDir() {
 		m.Stat.Valid &^= wire.MaskFile
 	}
-	if m.Stat.Valid |= trusted(gain); gain&readCaps != 0 {
+	m.Stat.Valid |= trusted(gain)
+	if gain&readCaps != 0 {
 		showInline(in, &m.Stat)
 	}
 	stamp := c.fillStat(in, s, &m.Stat, gain.Has(caps.XattrShared))

@@ -44,7 +44,8 @@ const maxExtensions = 30
 func (v *Revoke) needsFence() bool { return v.Cap != nil && v.Cap.Owed()&writeCaps != 0 }
 
 func (v *Revoke) redate(since int64) {
-	if v.Since = since; v.Lease != nil {
+	v.Since = since
+	if v.Lease != nil {
 		v.Lease.RevokedAt = since
 	} else {
 		v.Cap.RevokedAt = since
@@ -84,7 +85,8 @@ func (r *Revokes) addCap(s *sessions.Session, rec *caps.Record) {
 }
 
 func (r *Revokes) answer(rec *caps.Record, seq uint32, retained caps.Bits) {
-	if rec.Answer(seq, retained); !rec.Revoking() {
+	rec.Answer(seq, retained)
+	if !rec.Revoking() {
 		delete(r.blocked, rec)
 	}
 }

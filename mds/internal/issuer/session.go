@@ -83,7 +83,8 @@ func (c *Caps) Fence(s *sessions.Session) {
 			c.Sessions.Claim(c.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Entries)
 		}
 		c.seize(s, rec, sessions.FencedCaps)
-		if rec.Wanted = 0; rec.Issued&^caps.Pin == 0 {
+		rec.Wanted = 0
+		if rec.Issued&^caps.Pin == 0 {
 			c.drop(in, s, rec, c.TrimRanges)
 		} else {
 			c.changed(in)
@@ -96,7 +97,8 @@ func (c *Caps) Fence(s *sessions.Session) {
 func (c *Caps) Void(s *sessions.Session) {
 	c.dropLeases(s)
 	c.each(s, func(in *cache.Inode, rec *caps.Record) {
-		if c.seize(s, rec, caps.All&^caps.Pin); in.IsStray() {
+		c.seize(s, rec, caps.All&^caps.Pin)
+		if in.IsStray() {
 			c.changed(in)
 		} else {
 			c.drop(in, s, rec, c.TrimRanges)

@@ -77,7 +77,8 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 	if in.IsDir() && (before &^ retained).Has(caps.FileShared) && c.Leases.keepNames(s, in, m) {
 		retained |= caps.FileShared
 	}
-	if c.Revokes.answer(rec, m.Seq, retained); revoking && !rec.Revoking() {
+	c.Revokes.answer(rec, m.Seq, retained)
+	if revoking && !rec.Revoking() {
 		c.Host.Answered(c.Env.Now - rec.RevokedAt)
 	}
 	if rec.Issued&(caps.FileWr|caps.FileBuffer) == 0 {

@@ -64,7 +64,8 @@ func (p *Policy) Await(q *request.Request, dir *cache.Inode) errno.Code {
 	}
 	g := p.gaps[missing]
 	if g == nil {
-		if g = (&gap{deadline: p.Env.Now + patienceNs}); p.gaps == nil {
+		g = (&gap{deadline: p.Env.Now + patienceNs})
+		if p.gaps == nil {
 			p.gaps = map[wire.Ino]*gap{}
 		}
 		p.gaps[missing] = g

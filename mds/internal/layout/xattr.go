@@ -67,7 +67,8 @@ func (p *Policy) poolID(name string) uint32 {
 // Parse applies the value of a field to l, and reports whether it is well formed. The caller
 // checks the resulting sizes and pool.
 func (p *Policy) Parse(l *wire.Layout, field, value string) bool {
-	switch value = strings.TrimRight(value, "\x00\n"); field {
+	value = strings.TrimRight(value, "\x00\n")
+	switch field {
 	case "":
 		pairs := strings.Fields(value)
 		for _, pair := range pairs {

@@ -78,7 +78,8 @@ func (*chain) HalfLifeNs() int64 { return 1e9 }
 func (c *chain) Counter(dir wire.Ino) *Counter { return &c.counters[dir-wire.FirstFreeIno] }
 
 func (c *chain) Parent(dir wire.Ino) wire.Ino {
-	if c.asked++; dir == wire.FirstFreeIno {
+	c.asked++
+	if dir == wire.FirstFreeIno {
 		return 0
 	}
 	return dir - 1
@@ -91,7 +92,8 @@ func TestDeepChainIsSummedOnceAndInTurns(t *testing.T) {
 	for i := depth - 1; i >= 0; i-- {
 		tr.Add(0, Request{Dir: wire.FirstFreeIno + wire.Ino(i), Counter: &dirs.counters[i]})
 	}
-	for tr.Sum(e); e.StepWork() > 0; e.RunJobs() {
+	tr.Sum(e)
+	for ; e.StepWork() > 0; e.RunJobs() {
 		if e.StepWork() > env.TurnWork {
 			t.Fatalf("a step did %d units", e.StepWork())
 		}

@@ -26,7 +26,8 @@ func (x *Service) Freeze(root wire.Ino, attempt uint64, to wire.Rank, inodes []*
 		if t := table(in); t != nil {
 			files = append(files, in)
 			for _, id := range t.Clients() {
-				if byClient[id] = append(byClient[id], in.Ino()); !x.Sessions.Get(id).Alive() {
+				byClient[id] = append(byClient[id], in.Ino())
+				if !x.Sessions.Get(id).Alive() {
 					return nil, false
 				}
 			}

@@ -51,7 +51,8 @@ func (x *Service) Claim(s *sessions.Session, l wire.ReconnectLock, at subtree.Pl
 	c := x.client(s)
 	if row := at.Undecided; row != nil { // the lock is installed if that import commits
 		next := cmp.Or(c.incoming[row.Ino], &incoming{attempt: row.Attempt, complete: true})
-		if next.locks, c.incoming[row.Ino] = append(next.locks, l), next; !l.Waiting {
+		next.locks, c.incoming[row.Ino] = append(next.locks, l), next
+		if !l.Waiting {
 			return
 		}
 	}
@@ -74,7 +75,8 @@ func (x *Service) Restore() {
 	granted := x.takeClaims(false)
 	x.importing++
 	x.Env.Do(env.Each(granted, func(l claim) {
-		switch x.place(&l); {
+		x.place(&l)
+		switch {
 		case l.session.Closed():
 		case l.in == nil:
 			x.Env.Errorf("session %v: its file lock on %v, which is not there, is lost", l.session.Instance, l.Ino)
@@ -119,7 +121,8 @@ func (x *Service) restoreWaiters() {
 	claims := x.takeClaims(true)
 	for i := range claims {
 		l := &claims[i]
-		if x.place(l); l.session.Alive() && !x.restoreWaiter(l) {
+		x.place(l)
+		if l.session.Alive() && !x.restoreWaiter(l) {
 			unplaced = append(unplaced, *l)
 		}
 	}
@@ -152,7 +155,8 @@ func (x *Service) restoreWaiter(l *claim) bool {
 		return false
 	}
 	q := x.New(l.session, l.request(x.Env.Now))
-	if q.In = l.in; !x.accepted(l, x.ensureTable(l.in).RedeclareWaiter(l.Lock, l.session.ID(), q.ID())) {
+	q.In = l.in
+	if !x.accepted(l, x.ensureTable(l.in).RedeclareWaiter(l.Lock, l.session.ID(), q.ID())) {
 		q.Finish()
 		return false
 	}

@@ -167,7 +167,8 @@ func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
 			return
 		}
 		granted, _ := table(in).DropClient(s.ID())
-		if x.countWork(); table(in).Empty() {
+		x.countWork()
+		if table(in).Empty() {
 			x.Sessions.Claim(x.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Locks)
 		}
 		x.changed(in, granted, closed)

@@ -58,7 +58,8 @@ func TestLockPassesOverADeadWaiter(t *testing.T) {
 	f.Kill(f.b)
 	f.locks.DropAll(f.a, 0)
 	f.expect(t, f.c)
-	if f.setlk(f.c, wire.LockUnlock, false); reply() == nil || f.locks.Files()+f.locks.Untold() != 0 {
+	f.setlk(f.c, wire.LockUnlock, false)
+	if reply() == nil || f.locks.Files()+f.locks.Untold() != 0 {
 		t.Errorf("reply %v, %d tables, %d untold", reply(), f.locks.Files(), f.locks.Untold())
 	}
 }
@@ -90,7 +91,8 @@ func TestRestorePutsWaitersWithoutATicketLast(t *testing.T) {
 	f.locks.Claim(f.c, f.declaration(5, false), here, 0)
 	f.locks.Restore()
 	f.Settle()
-	if f.expect(t, f.c, f.b, f.a); f.file.Pins() != 0 {
+	f.expect(t, f.c, f.b, f.a)
+	if f.file.Pins() != 0 {
 		t.Errorf("%d pins left", f.file.Pins())
 	}
 }
@@ -104,7 +106,8 @@ func TestCancelDuringAnExportTakesEffectIfThatFails(t *testing.T) {
 	f.locks.Cancel(f.b, f.Parked(f.b)[0].Tid)
 	f.expect(t, f.a, f.b)
 	f.locks.Thaw(wire.RootIno)
-	if f.expect(t, f.a); reply() == nil || reply().Errno != uint32(errno.EINTR) {
+	f.expect(t, f.a)
+	if reply() == nil || reply().Errno != uint32(errno.EINTR) {
 		t.Errorf("reply %+v", reply())
 	}
 }

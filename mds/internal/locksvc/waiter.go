@@ -146,7 +146,8 @@ func (x *Service) Cancel(s *sessions.Session, tid wire.Tid) {
 	}
 	if w := c.waiters[tid]; w != nil {
 		// If the export succeeds, the client repeats the cancel to the importer.
-		if w.cancelled = true; x.frozen[w.In] == 0 {
+		w.cancelled = true
+		if x.frozen[w.In] == 0 {
 			x.refuse(w, errno.EINTR)
 		}
 		return

@@ -128,7 +128,8 @@ func TestReplayGoesInPieces(t *testing.T) {
 	}
 	for f = start(f.settle().objects, false); !f.log.Writable(); {
 		before := len(f.applied)
-		if f.step(); (len(f.applied)-before-2)*size > 2*chunkBytes {
+		f.step()
+		if (len(f.applied)-before-2)*size > 2*chunkBytes {
 			t.Fatalf("%d entries in one step", len(f.applied)-before)
 		}
 	}
@@ -158,7 +159,8 @@ func TestSegmentsExpireOnlyWhenClean(t *testing.T) {
 	drained := false
 	f.head()
 	f.log.Drain(func() { drained = true })
-	if f.mustReplay(t, "|"); !drained {
+	f.mustReplay(t, "|")
+	if !drained {
 		t.Error("the drain did not end")
 	}
 }
@@ -177,11 +179,13 @@ func TestEntryLingersUntilItIsAwaited(t *testing.T) {
 	pos, ran := f.add("a"), false
 	f.log.RepliedEarly(pos)
 	f.env.Now = 5
-	if f.log.Pump(10, false); f.log.InFlight() != 0 || f.env.Timers.Next() != 10 {
+	f.log.Pump(10, false)
+	if f.log.InFlight() != 0 || f.env.Timers.Next() != 10 {
 		t.Fatalf("%d writes, next tick at %d", f.log.InFlight(), f.env.Timers.Next())
 	}
 	f.log.WhenDurable(pos, func() { ran = true })
-	if f.log.Pump(10, false); f.log.InFlight() != 1 || ran {
+	f.log.Pump(10, false)
+	if f.log.InFlight() != 1 || ran {
 		t.Fatalf("%d writes, waiter ran: %v", f.log.InFlight(), ran)
 	}
 	lagged := func(now int64) bool {
@@ -191,7 +195,8 @@ func TestEntryLingersUntilItIsAwaited(t *testing.T) {
 	if lagged(105) || !lagged(106) {
 		t.Error("lag does not begin after SlowNs")
 	}
-	if f.settle(); !ran {
+	f.settle()
+	if !ran {
 		t.Error("the waiter did not run")
 	}
 }

@@ -103,7 +103,8 @@ func (l *Log) applyChunk(at journal.Pos, data []byte) {
 	r.chunks[at] = data
 	for b, ok := r.chunks[r.have]; ok; b, ok = r.chunks[r.have] {
 		r.have += chunkBytes
-		if r.absent += chunkBytes; len(b) > 0 {
+		r.absent += chunkBytes
+		if len(b) > 0 {
 			r.absent = 0
 		}
 	}

@@ -27,7 +27,8 @@ type Space struct {
 
 // noteSpace takes in what the OSDs said with a journal write. That comes sooner than the map's flag.
 func (s *Space) noteSpace(lowSpace bool) {
-	if s.refuseUntil = 0; lowSpace {
+	s.refuseUntil = 0
+	if lowSpace {
 		s.refuseUntil, s.trimUntil = s.env.Now+lowSpaceRefusalNs, s.env.Now+lowSpaceTrimmingNs
 	}
 }

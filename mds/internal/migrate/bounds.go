@@ -73,7 +73,8 @@ func (x *export) followDentry() errno.Code {
 	if *n++; isMove || *n > maxRetries {
 		return errno.EBUSY
 	}
-	if x.cancel(); row.Rank != x.To {
+	x.cancel()
+	if row.Rank != x.To {
 		q.Requeue()
 		return q.Park(request.WaitImport)
 	}

@@ -263,7 +263,8 @@ func (m *Migrator) onAnswer(from wire.Rank, msg *wire.Imported) {
 		m.repeatOutcome(from, msg.Ino, msg.Attempt) // cancelled, or from before a failover
 		return
 	}
-	if x.phase, x.refusal = Answered, errno.Code(msg.Errno); x.q.Alive() {
+	x.phase, x.refusal = Answered, errno.Code(msg.Errno)
+	if x.q.Alive() {
 		x.q.Requeue()
 	}
 }
@@ -299,7 +300,8 @@ func (x *export) commit(inodes []*cache.Inode) {
 	notices := issuer.ExportNotices{}
 	for _, in := range slices.Backward(inodes) {
 		x.FileLocks.Exported(in, x.To, q.Pos)
-		if x.Caps.Export(in, notices); in != root {
+		x.Caps.Export(in, notices)
+		if in != root {
 			x.Cache.Forget(in)
 		}
 	}
@@ -320,7 +322,8 @@ func (x *export) end(committed bool) {
 	delete(x.exports, x.Root.Ino())
 	x.Subtrees.EndExport(&x.Export)
 	x.Env.Timers.Stop(&x.timer)
-	if x.Root.Freezing = false; x.Root.Frozen {
+	x.Root.Freezing = false
+	if x.Root.Frozen {
 		x.thaw(committed)
 	}
 	x.Caps.Refresh(x.Root)
@@ -347,7 +350,8 @@ func (m *Migrator) announce(row *subtree.Row) {
 
 // acknowledged drops a row without a dentry, since the index leads to the importer from here on.
 func (m *Migrator) acknowledged(row *subtree.Row) {
-	if row.Acknowledged = true; !row.Named {
+	row.Acknowledged = true
+	if !row.Named {
 		m.journalRow(record.Subtree{Ino: row.Ino})
 		row.Wake()
 	}

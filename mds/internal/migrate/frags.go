@@ -186,7 +186,8 @@ func (m *Migrator) rejoinFrag(ent *update.Entry, dn *cache.Dentry, in *cache.Ino
 	m.Trace.Regroup(d.Inode().Ino(), in.Ino())
 	addFrag(d, in.Dir(), dn.ForeignRstat())
 	m.Cache.Unbind(dn)
-	if in.Rec.Backs = nil; len(in.Dir().Frags()) == 0 {
+	in.Rec.Backs = nil
+	if len(in.Dir().Frags()) == 0 {
 		m.Cache.Bind(dn, record.Primary, in)
 	} else {
 		m.flatten(ent, d, in)

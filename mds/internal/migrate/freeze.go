@@ -129,7 +129,8 @@ func (x *export) idle(in *cache.Inode) bool {
 	idle = idle || in == x.Root
 	for _, c := range in.Caps.All() {
 		if c.Issued&^caps.Pin != 0 {
-			if idle = false; !c.Revoking() {
+			idle = false
+			if !c.Revoking() {
 				x.Caps.Refresh(in) // a rename that began before the freeze has brought it here
 			}
 		}
@@ -140,7 +141,8 @@ func (x *export) idle(in *cache.Inode) bool {
 	if !idle || in.IsStub() || in.Purging || in.Busy() {
 		return false
 	}
-	if x.Caps.EndRanges(in); len(in.Rec.Ranges) > 0 {
+	x.Caps.EndRanges(in)
+	if len(in.Rec.Ranges) > 0 {
 		return false
 	}
 	d := in.Dir()

@@ -98,13 +98,15 @@ func TestExportOverItsBudgetIsAborted(t *testing.T) {
 	i := newSide(1)
 	i.Handle(0, offer)
 	x.Env.Now += x.Config.FreezeNs
-	if x.run(); x.result != errno.ETIMEDOUT || x.Cache.Inode(offer.Ino).Frozen {
+	x.run()
+	if x.result != errno.ETIMEDOUT || x.Cache.Inode(offer.Ino).Frozen {
 		t.Fatalf("errno %d", x.result)
 	}
 	x.f.ToPeers = nil // the abort is lost
 	i.PeerUp(0)
 	x.Handle(1, i.run())
-	if i.Handle(0, x.run()); i.Subtrees.Len()+x.Subtrees.Len() != 0 {
+	i.Handle(0, x.run())
+	if i.Subtrees.Len()+x.Subtrees.Len() != 0 {
 		t.Errorf("rows remain: %+v", i.Subtrees.Get(offer.Ino))
 	}
 }
@@ -138,7 +140,8 @@ func TestFragmentReturnsOnlyAfterItsDirectoryStopsFollowing(t *testing.T) {
 	if !x.sentAhead(row, 1) {
 		t.Error("it may return during the export")
 	}
-	if x.exports[offer.Ino].q.Finish(); x.sentAhead(row, 1) {
+	x.exports[offer.Ino].q.Finish()
+	if x.sentAhead(row, 1) {
 		t.Error("it may not return after the export's request has ended")
 	}
 }

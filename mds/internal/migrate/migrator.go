@@ -160,7 +160,8 @@ func (m *Migrator) PeerUp(to wire.Rank) {
 			m.accept(row)
 			m.send(to, &wire.ExportAsk{Ino: row.Ino, Attempt: row.Attempt})
 		case row.Is(record.Exported):
-			if m.announce(row); len(row.List) > 0 {
+			m.announce(row)
+			if len(row.List) > 0 {
 				m.Peers.Send(to, 0, &wire.GiveBack{Ino: row.Ino})
 			}
 		}

@@ -153,7 +153,8 @@ func (x *export) sendPiece(in *cache.Inode) {
 	x.Start(Move{Ino: ino, To: x.To, Why: why, Options: x.options}, func(e errno.Code) {
 		switch e {
 		case errno.OK:
-			if x.Counts.Pieces++; !isFrag {
+			x.Counts.Pieces++
+			if !isFrag {
 				p.done++
 			}
 		case errno.EAGAIN:

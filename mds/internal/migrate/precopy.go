@@ -120,7 +120,8 @@ func (x *export) visit(in *cache.Inode) {
 		return
 	}
 	if p.secondPass != nil && in.Caps.Len() > 0 {
-		if x.Caps.Reissue(in); !capsReturned(in) {
+		x.Caps.Reissue(in)
+		if !capsReturned(in) {
 			p.caps = append(p.caps, in)
 		}
 	}

@@ -35,7 +35,8 @@ func (x *export) restart(rereads int) {
 }
 
 func (x *export) reread() errno.Code {
-	if x.restart(x.reader.rereads + 1); x.reader.rereads > maxRereads {
+	x.restart(x.reader.rereads + 1)
+	if x.reader.rereads > maxRereads {
 		return errno.EBUSY
 	}
 	x.q.Requeue()
@@ -66,7 +67,8 @@ func (x *export) read() errno.Code {
 			if r.loaded == in { // the cache has no room for them together
 				r.rereads, x.KeepDirs = r.rereads+1, true
 			}
-			if r.loaded = in; r.rereads > maxRereads {
+			r.loaded = in
+			if r.rereads > maxRereads {
 				return errno.EBUSY
 			}
 			return x.q.LoadInodes(bare)
@@ -113,7 +115,8 @@ func (x *export) walk() (inodes []*cache.Inode, e errno.Code) {
 		for dn := range d.Ascend {
 			switch {
 			case dn.IsForeignDir():
-				if x.bounds = append(x.bounds, dn); x.Subtrees.Get(dn.Ino()) == nil {
+				x.bounds = append(x.bounds, dn)
+				if x.Subtrees.Get(dn.Ino()) == nil {
 					x.Env.Errorf("%v links to another rank's directory that is not in the subtree table", dn)
 					e = errno.EIO
 				}

@@ -31,7 +31,8 @@ func (m *Migrator) Recall(q *request.Request, dn *cache.Dentry) errno.Code {
 
 func (m *Migrator) onRecallRefused(msg *wire.Kept) {
 	if row := m.Subtrees.Get(msg.Ino); row.Is(record.Exported) {
-		if row.Refusal = msg.Errno; row.Denied { // the obstacle was here, so the request tries again
+		row.Refusal = msg.Errno
+		if row.Denied { // the obstacle was here, so the request tries again
 			row.Refusal, row.Denied = 0, false
 		}
 		row.Wake()

@@ -123,7 +123,8 @@ func (m *Migrator) Trim() {
 			continue
 		}
 		x.trimDue = false
-		switch m.Stats.PropagateAll(); {
+		m.Stats.PropagateAll()
+		switch {
 		case x.phase == Flushing:
 			x.trimTo = m.trim()
 		case len(m.Stats.Loading()) > 0:

@@ -54,7 +54,8 @@ func TestUnlinkedFileIsPurgedOnceUnused(t *testing.T) {
 	if purged() || f.Root.Dir().Has("f") {
 		t.Fatal("a pinned inode must stay as a stray")
 	}
-	if f.Cache.Unpin(in); !purged() || f.Cache.StrayDir(in.Ino()).Header.Entries != 0 {
+	f.Cache.Unpin(in)
+	if !purged() || f.Cache.StrayDir(in.Ino()).Header.Entries != 0 {
 		t.Error("the stray is left")
 	}
 }

@@ -22,7 +22,8 @@ func (t *Tree) LockLinks(q *request.Request, in *cache.Inode) {
 
 // PlanUnlink reads and names what the removal of a link of in needs.
 func (t *Tree) PlanUnlink(q *request.Request, in *cache.Inode) errno.Code {
-	if t.LockLinks(q, in); in.IsDir() {
+	t.LockLinks(q, in)
+	if in.IsDir() {
 		d, e := q.Fetch(in)
 		if e == errno.OK && d.Header.Entries == 0 && len(d.Frags()) > 0 {
 			e = t.Dissolve(q, in)

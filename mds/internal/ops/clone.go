@@ -44,7 +44,8 @@ func (s clone) Plan(q *request.Request) errno.Code {
 func (s clone) Apply(q *request.Request) errno.Code {
 	in, rec, progress := q.In, &q.In.Rec, request.State[cloneProgress](q)
 	earlier, sameFile := rec.Snapshots().Origins, func(a, b wire.Origin) bool { return a.Ino == b.Ino && a.Snap == b.Snap }
-	switch q.DependOn(&in.Stamp); {
+	q.DependOn(&in.Stamp)
+	switch {
 	case flagsOf(q, in) != 0:
 		return errno.EPERM
 	case rec.Size+rec.Reach != 0 || len(earlier) > 0 && !slices.EqualFunc(earlier, q.Origins, sameFile):

@@ -55,7 +55,8 @@ func (s create) Plan(q *request.Request) errno.Code {
 
 func (s create) Apply(q *request.Request) errno.Code {
 	dn, dir := q.Dn, q.Dn.Parent()
-	switch q.DependOn(&dn.Stamp); {
+	q.DependOn(&dn.Stamp)
+	switch {
 	case opensExisting(q):
 		return s.openExisting(q)
 	case !dn.IsNull():
@@ -121,7 +122,8 @@ func (s tmpfile) Apply(q *request.Request) errno.Code {
 	if e != errno.OK {
 		return e
 	}
-	if in.Rec.Nlink = 0; q.Session.Policy.HasPath() {
+	in.Rec.Nlink = 0
+	if q.Session.Policy.HasPath() {
 		guard.SetScopes(in, q.Session.Policy.Scope.String())
 	}
 	s.commitInode(q, dn, in)
@@ -133,7 +135,8 @@ func (s tmpfile) Apply(q *request.Request) errno.Code {
 func (s *Server) newInode(q *request.Request, dir *cache.Inode, ino wire.Ino) (*cache.Inode, errno.Code) {
 	typ := request.CreatedType(q.Request)
 	rec := record.Inode{Ino: ino, Mode: typ | q.Mode&record.ModePerm}
-	switch q.DependOn(&dir.Stamp); typ {
+	q.DependOn(&dir.Stamp)
+	switch typ {
 	case 0:
 		return nil, errno.EINVAL
 	case record.ModeReg:

@@ -51,7 +51,8 @@ func (s *Server) gatherRstats(q *request.Request) errno.Code {
 func (s *Server) CommitAttrs(q *request.Request) {
 	in, ent := q.In, s.Updates.Begin()
 	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, s.Env.Wall)
-	if ent.AddEdit(in); in.IsDir() && q.Op == wire.OpSetattr {
+	ent.AddEdit(in)
+	if in.IsDir() && q.Op == wire.OpSetattr {
 		ent.AddHeader(in.Dir())
 	}
 	q.Commit(ent, in.Ino())

@@ -28,7 +28,8 @@ func (s getattr) Plan(q *request.Request) errno.Code {
 	// A directory's link count is a sum over its entries, which ifile covers.
 	if q.Mask&wire.MaskFile != 0 || q.Mask&wire.MaskLink != 0 && in.IsDir() {
 		q.Locks.NeedsData = !q.StatOnly
-		if q.Locks.Rd(&in.Lock[cache.LockFile]); in.IsDir() {
+		q.Locks.Rd(&in.Lock[cache.LockFile])
+		if in.IsDir() {
 			return s.lockFragStats(q)
 		}
 	}

@@ -35,7 +35,8 @@ func (s link) Plan(q *request.Request) errno.Code {
 	}
 	q.Locks.X(&q.Dn.Lock[0])
 	s.LockEntries(q, dir)
-	if s.LockLinks(q, q.In); hasPrimaryLink(q.In) {
+	s.LockLinks(q, q.In)
+	if hasPrimaryLink(q.In) {
 		q.Locks.X(&q.PinDentry(q.In.Primary()).Lock[0]) // it keeps its target; this keeps others out
 	}
 	return errno.OK
@@ -43,7 +44,8 @@ func (s link) Plan(q *request.Request) errno.Code {
 
 func (s link) Apply(q *request.Request) errno.Code {
 	dn, in := q.Dn, q.In
-	switch q.DependOn(&dn.Stamp, &dn.Parent().Stamp, &in.Stamp); {
+	q.DependOn(&dn.Stamp, &dn.Parent().Stamp, &in.Stamp)
+	switch {
 	case !dn.IsNull():
 		return errno.EEXIST
 	case protected(q, dn, in):
@@ -53,7 +55,8 @@ func (s link) Apply(q *request.Request) errno.Code {
 	}
 	ent, kind, first, second := s.Updates.Begin(), record.Remote, in.IsStray(), hasPrimaryLink(in)
 	in.Rec.Nlink++
-	if namespace.Touch(in, s.Env.Wall); second {
+	namespace.Touch(in, s.Env.Wall)
+	if second {
 		s.MakeRemote(ent, in)
 	}
 	if first {

@@ -42,7 +42,8 @@ func (s lookup) Apply(q *request.Request) errno.Code {
 func (s *Server) planTarget(q *request.Request) (e errno.Code) {
 	dn := q.Dn
 	q.Locks.Rd(&dn.Lock[0])
-	switch q.In, q.Far = nil, nil; {
+	q.In, q.Far = nil, nil
+	switch {
 	case dn.IsForeignFile():
 		q.Far = &wire.Far{Ino: dn.Ino(), Rank: s.FileRank(dn), Type: dn.Type()}
 	case dn.IsForeignDir():
@@ -62,7 +63,8 @@ func (s *Server) planTarget(q *request.Request) (e errno.Code) {
 // reused, so it needs no generation. An inode without links is stale.
 func (s lookup) planByNumber(q *request.Request) errno.Code {
 	in, e := q.Inode(q.Ino)
-	if q.In, q.Far = nil, nil; e == errno.OK && q.Name == ".." {
+	q.In, q.Far = nil, nil
+	if e == errno.OK && q.Name == ".." {
 		parent, row := in.Parent(), s.Subtrees.Get(in.Ino())
 		if !row.Is(record.Imported) && parent != nil {
 			row = s.Subtrees.FragRow(parent)

@@ -55,7 +55,8 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 
 // refuseOlder turns away a client that knows neither snapshots nor clones.
 func (s *Server) refuseOlder(q *request.Request, in *cache.Inode, e errno.Code) errno.Code {
-	if q.DependOn(&in.Stamp); s.Env.Now >= s.nextOlderWarning {
+	q.DependOn(&in.Stamp)
+	if s.Env.Now >= s.nextOlderWarning {
 		s.nextOlderWarning = s.Env.Now + 1e9
 		s.Env.Warnf("the mount %s needs version 0.3.0 for %q, which has snapshots or is a clone", q.Session.Mount(), s.Replicas.Ancestors.Path(in))
 	}

@@ -57,7 +57,8 @@ func (f *fixture) do(want errno.Code, m wire.Request) *wire.Reply {
 		}
 	}
 	reply := f.Send(f.client, m)
-	if f.Flush(); reply() == nil || errno.Code(reply().Errno) != want {
+	f.Flush()
+	if reply() == nil || errno.Code(reply().Errno) != want {
 		f.t.Fatalf("%v %q to %q: %+v, want errno %d", m.Op, m.Name, m.NewName, reply(), want)
 	}
 	return reply()

@@ -55,7 +55,8 @@ func (s readdir) Plan(q *request.Request) (e errno.Code) {
 			return e
 		}
 	}
-	if q.Locks.Rd(&q.In.Lock[cache.LockFile]); list.prefetched {
+	q.Locks.Rd(&q.In.Lock[cache.LockFile])
+	if list.prefetched {
 		return errno.OK
 	}
 	// A walk of a directory that is larger than the cache must not read its inodes one by one.

@@ -48,7 +48,8 @@ func (s rename) Plan(q *request.Request) errno.Code {
 func (s rename) planLocal(q *request.Request, srcDir, dstDir *cache.Inode) (e errno.Code) {
 	q.Locks.X(&q.Dn.Lock[0])
 	q.Locks.X(&q.Dn2.Lock[0])
-	switch q.In, q.In2 = nil, nil; {
+	q.In, q.In2 = nil, nil
+	switch {
 	case q.Dn.IsNull():
 		return errno.OK
 	case q.Dn.IsForeign() || q.Dn2.IsForeign():
@@ -66,7 +67,8 @@ func (s rename) planLocal(q *request.Request, srcDir, dstDir *cache.Inode) (e er
 	}
 	s.LockEntries(q, srcDir)
 	s.LockEntries(q, dstDir)
-	switch s.LockLinks(q, q.In); {
+	s.LockLinks(q, q.In)
+	switch {
 	case q.In2 == nil || q.In2 == q.In:
 	case q.RenameFlags&^wire.RenameWhiteout == 0:
 		e = s.PlanUnlink(q, q.In2)
@@ -115,7 +117,8 @@ func isAncestor(q *request.Request, in *cache.Inode, dn *cache.Dentry) (found bo
 
 func (rename) check(q *request.Request) errno.Code {
 	src, dst, in, old := q.Dn, q.Dn2, q.In, q.In2
-	if q.DependOn(&src.Stamp, &dst.Stamp, &src.Parent().Stamp, &dst.Parent().Stamp); in == nil {
+	q.DependOn(&src.Stamp, &dst.Stamp, &src.Parent().Stamp, &dst.Parent().Stamp)
+	if in == nil {
 		return errno.ENOENT
 	}
 	q.DependOn(&in.Stamp, &cmp.Or(old, in).Stamp)
@@ -170,7 +173,8 @@ func (s rename) Apply(q *request.Request) errno.Code {
 	}
 	s.put(ent, dst, moved)
 	s.Whiteout(ent, q, src, whiteout)
-	if s.TouchDir(src.Dir()); dst.Dir() != src.Dir() {
+	s.TouchDir(src.Dir())
+	if dst.Dir() != src.Dir() {
 		s.TouchDir(dst.Dir())
 	}
 	q.Commit(ent, in.Ino())
@@ -178,7 +182,8 @@ func (s rename) Apply(q *request.Request) errno.Code {
 	rep := &wire.Reply{Dir: q.StatDir(src.Parent())}
 	if dst.Parent() != src.Parent() {
 		rep.Dir2 = q.StatDir(dst.Parent())
-		if s.IndexSoon(in); exchanges(q) {
+		s.IndexSoon(in)
+		if exchanges(q) {
 			s.IndexSoon(old)
 		}
 	}
@@ -209,7 +214,8 @@ func (s rename) take(ent *update.Entry, from, to *cache.Dentry) linkage {
 }
 
 func (s rename) put(ent *update.Entry, dn *cache.Dentry, l linkage) {
-	if s.Cache.Bind(dn, l.kind, l.in); l.charge != nil {
+	s.Cache.Bind(dn, l.kind, l.in)
+	if l.charge != nil {
 		dn.SetCharge(*l.charge)
 		dn.Dir().AddRstat(record.Rstat{RCtime: l.in.Rec.Rstat().RCtime}) // perhaps by another rank's clock
 	}

@@ -67,7 +67,8 @@ func (s setattr) Plan(q *request.Request) errno.Code {
 
 func (s setattr) Apply(q *request.Request) errno.Code {
 	in := q.In
-	switch q.DependOn(&in.Stamp); {
+	q.DependOn(&in.Stamp)
+	switch {
 	case !flagsOf(q, in).AllowsSetattr(q.Set):
 		return errno.EPERM
 	case notOwner(q):
@@ -77,7 +78,8 @@ func (s setattr) Apply(q *request.Request) errno.Code {
 	shrinks := q.Set&wire.SetSize != 0 && s.setSize(in, q.Attr.Size)
 	in.Rec.Sparse = in.Rec.Sparse || q.Set&wire.SetSparse != 0
 	s.setTimes(q, in)
-	if s.CommitAttrs(q); q.Set&wire.SetSize != 0 {
+	s.CommitAttrs(q)
+	if q.Set&wire.SetSize != 0 {
 		s.Caps.Truncated(in)
 	}
 	if e := s.ReplyAttrs(q); !shrinks {

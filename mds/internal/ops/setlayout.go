@@ -54,7 +54,8 @@ func (s setlayout) Plan(q *request.Request) errno.Code {
 
 func (s setlayout) Apply(q *request.Request) errno.Code {
 	in := q.In
-	if q.DependOn(&in.Stamp); flagsOf(q, in) != 0 {
+	q.DependOn(&in.Stamp)
+	if flagsOf(q, in) != 0 {
 		return errno.EPERM
 	}
 	l, e := s.requested(q)

@@ -43,7 +43,8 @@ func (s setxattr) Apply(q *request.Request) errno.Code {
 	if op := s.special(q); op != nil {
 		return op.Apply(q)
 	}
-	switch q.DependOn(&q.In.Stamp); {
+	q.DependOn(&q.In.Stamp)
+	switch {
 	case flagsOf(q, q.In) != 0:
 		return errno.EPERM
 	case notOwner(q):

@@ -18,7 +18,8 @@ func (s unlink) Plan(q *request.Request) (e errno.Code) {
 	dn, rmdir := q.Dn, q.Op == wire.OpRmdir
 	q.Locks.X(&dn.Lock[0])
 	q.DependOn(&dn.Stamp)
-	switch q.In = nil; {
+	q.In = nil
+	switch {
 	case dn.IsNull():
 		return errno.OK
 	case dn.IsForeignDir() && rmdir:
@@ -46,7 +47,8 @@ func (s unlink) Apply(q *request.Request) errno.Code {
 	if dn.IsNull() {
 		return errno.ENOENT
 	}
-	switch q.DependOn(&dn.Parent().Stamp, &in.Stamp); {
+	q.DependOn(&dn.Parent().Stamp, &in.Stamp)
+	switch {
 	case namespace.Rebound(q, in.Ino(), 0):
 		return errno.EAGAIN
 	case protected(q, dn, in):
@@ -73,7 +75,8 @@ func checkRemoval(q *request.Request, in *cache.Inode, wantDir bool) errno.Code 
 	case !wantDir && in.IsDir():
 		return errno.EISDIR
 	case wantDir:
-		if q.DependOn(&in.ContentsStamp); in.Dir().Header.Entries != 0 || q.HasSnapshots(in) {
+		q.DependOn(&in.ContentsStamp)
+		if in.Dir().Header.Entries != 0 || q.HasSnapshots(in) {
 			return errno.ENOTEMPTY
 		}
 	}

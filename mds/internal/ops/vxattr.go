@@ -91,7 +91,8 @@ func (s getvxattr) Plan(q *request.Request) errno.Code {
 }
 
 func (s getvxattr) Apply(q *request.Request) errno.Code {
-	if q.Stamp = s.Stats.Pos(); s.vxattrs[q.Xname].durable {
+	q.Stamp = s.Stats.Pos()
+	if s.vxattrs[q.Xname].durable {
 		q.Stamp = s.Log.End()
 	}
 	q.DependOn(&q.In.Stamp, &q.In.ContentsStamp)

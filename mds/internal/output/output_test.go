@@ -77,7 +77,8 @@ func TestWatermarkOfABusySessionWaitsForAReply(t *testing.T) {
 	}
 	commit(2)
 	var rep wire.Reply
-	if s.Piggyback(&rep, 1, false); rep.Safe != 2 {
+	s.Piggyback(&rep, 1, false)
+	if rep.Safe != 2 {
 		t.Fatalf("the reply carries %d", rep.Safe)
 	}
 	commit(4)
@@ -100,7 +101,8 @@ func TestPeersHaveSeparateQueues(t *testing.T) {
 	p.Send(3, 0, nil)
 	p.Discard(2)
 	log = 10
-	if p.Release(); !slices.Equal(got, []wire.Rank{3, 1, 1}) || p.Waiting() {
+	p.Release()
+	if !slices.Equal(got, []wire.Rank{3, 1, 1}) || p.Waiting() {
 		t.Errorf("sent to %v", got)
 	}
 }

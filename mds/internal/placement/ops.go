@@ -138,7 +138,8 @@ func (p SetEphemeralPin) Apply(q *request.Request) errno.Code {
 		return q.ReplyInode(q.In)
 	}
 	p.commit(q)
-	if p.NoteXattrs(q.In); q.Xname == DistributedXattr {
+	p.NoteXattrs(q.In)
+	if q.Xname == DistributedXattr {
 		p.ScanAt(q.In.Ino(), p.Env.Now) // without the pin, the children return
 	}
 	return p.Reply(q)

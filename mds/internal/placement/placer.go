@@ -52,7 +52,8 @@ func New(deps Deps) *Placer {
 // NoteXattrs takes an inode whose xattrs are new to the cache.
 func (p *Placer) NoteXattrs(in *cache.Inode) {
 	if len(in.Rec.Xattrs) > 0 && (has(in, DistributedXattr) || has(in, RandomXattr)) {
-		if p.ephemeral[in.Ino()] = true; has(in, DistributedXattr) {
+		p.ephemeral[in.Ino()] = true
+		if has(in, DistributedXattr) {
 			p.ScanAt(in.Ino(), p.Env.Now)
 		}
 	}
@@ -66,7 +67,8 @@ func (p *Placer) notePin(in *cache.Inode) {
 
 // Loaded sends a directory that was read to the rank of its export pin, if that has come back.
 func (p *Placer) Loaded(in *cache.Inode) {
-	if p.notePin(in); p.displaced && p.pinnedElsewhere(in) {
+	p.notePin(in)
+	if p.displaced && p.pinnedElsewhere(in) {
 		p.ScanAt(in.Parent().Ino(), p.Env.Now)
 	}
 }
@@ -129,7 +131,8 @@ func (p *Placer) scanAll() {
 	p.displaced = p.displaced || p.ranks != 0 && p.Env.FSMap.MaxRanks > p.ranks
 	p.ranks = p.Env.FSMap.MaxRanks
 	for _, ino := range slices.Sorted(maps.Keys(p.pinned)) {
-		if delete(p.pinned, ino); p.Cache.Inode(ino) != nil {
+		delete(p.pinned, ino)
+		if p.Cache.Inode(ino) != nil {
 			p.Loaded(p.Cache.Inode(ino))
 		}
 	}
@@ -251,7 +254,8 @@ func (p *Placer) place(d Dentry) {
 
 func (p *Placer) export(parent wire.Ino, in *cache.Inode, mv migrate.Move) {
 	done := func(e errno.Code) {
-		if p.End(mv.Ino); e == errno.EBUSY || e == errno.EAGAIN || e == errno.ETIMEDOUT {
+		p.End(mv.Ino)
+		if e == errno.EBUSY || e == errno.EAGAIN || e == errno.ETIMEDOUT {
 			p.scanLater(parent)
 		}
 	}

@@ -40,7 +40,8 @@ func TestNearestPinWins(t *testing.T) {
 		f, p, _ := setup()
 		a := f.Add(f.Root, "a", record.ModeDir)
 		b := f.Add(a, "b", record.ModeDir)
-		if setXattr(a, c.outer, "1"); c.inner == "export" {
+		setXattr(a, c.outer, "1")
+		if c.inner == "export" {
 			b.Rec.SetExportPin(1)
 		} else if c.inner != "" {
 			setXattr(b, c.inner, "1")
@@ -63,7 +64,8 @@ func TestDistributedPinExportsChildrenOneAtATime(t *testing.T) {
 	}
 	for i := range len(want) {
 		p.Run()
-		if p.Run(); len(rec.moves) != i+1 {
+		p.Run()
+		if len(rec.moves) != i+1 {
 			t.Fatalf("%d moves have ended, and %d begun", i, len(rec.moves))
 		}
 		got[rec.moves[i].Ino] = rec.moves[i].To

@@ -64,7 +64,8 @@ func (f *fixture) apply(obj wire.ObjectID, ops ...wire.ObjOp) (uint32, []wire.Ob
 }
 
 func (f *fixture) settle(run func()) {
-	for run(); len(f.pending) > 0; run() {
+	run()
+	for ; len(f.pending) > 0; run() {
 		next := f.pending[0]
 		f.pending = f.pending[1:]
 		next()
@@ -120,12 +121,14 @@ func TestFailedDeletionKeepsTheStray(t *testing.T) {
 	q := NewQueue(io, f)
 	f.errno = 5
 	q.Consider(f.write(1, 1))
-	if f.settle(func() { q.Run(0, true) }); f.err != nil || io.Env.Damage.Empty() || len(f.removed) > 0 {
+	f.settle(func() { q.Run(0, true) })
+	if f.err != nil || io.Env.Damage.Empty() || len(f.removed) > 0 {
 		t.Fatalf("removed %v, error %v, damage %v", f.removed, f.err, io.Env.Damage.Records())
 	}
 	f.errno = 0
 	io.Env.Damage.RetryAll()
-	if f.settle(func() { q.Run(0, true) }); !io.Env.Damage.Empty() || len(f.removed) != 1 {
+	f.settle(func() { q.Run(0, true) })
+	if !io.Env.Damage.Empty() || len(f.removed) != 1 {
 		t.Errorf("after a repair: removed %v, damage %v", f.removed, io.Env.Damage.Records())
 	}
 }
@@ -136,11 +139,13 @@ func TestTruncationWaitsForItsIntentAndProbeFindsTheEnd(t *testing.T) {
 	x.Rec.Size = 25
 	var size uint64
 	tr.Start(x, 1000, func() { io.ProbeSize(f.write(1, 0), 2000, func(n uint64) { size = n }) })
-	if f.settle(func() { tr.Run(6) }); tr.Len() == 0 {
+	f.settle(func() { tr.Run(6) })
+	if tr.Len() == 0 {
 		t.Error("done before the intent is durable")
 	}
 	tr.Run(7)
-	if f.settle(func() {}); size != 25 || tr.Len() != 0 {
+	f.settle(func() {})
+	if size != 25 || tr.Len() != 0 {
 		t.Errorf("size %d, %d truncations", size, tr.Len())
 	}
 }

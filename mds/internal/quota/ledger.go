@@ -98,7 +98,8 @@ func (l *ledger) release(session uint64, h holding) {
 	}
 	l.recalled--
 	h.stays = h.stays || l.holders[session].stays // it has joined again meanwhile
-	if l.holders[session] = h; !h.stays && h.busy.IsZero() && h.unlinked.IsZero() {
+	l.holders[session] = h
+	if !h.stays && h.busy.IsZero() && h.unlinked.IsZero() {
 		delete(l.holders, session)
 	}
 }

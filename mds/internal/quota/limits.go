@@ -72,7 +72,8 @@ func (s *Service) applyLimit(q *request.Request) errno.Code {
 		*part = n
 		s.Stats.Reassign(q.In, func() { q.In.Rec.SetLimits(limit) })
 		entry := s.Updates.Begin()
-		if entry.AddInode(q.In); q.In.Dir().Counts() {
+		entry.AddInode(q.In)
+		if q.In.Dir().Counts() {
 			entry.AddHeader(q.In.Dir())
 		}
 		q.Commit(entry, q.Ino)

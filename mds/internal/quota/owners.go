@@ -32,7 +32,8 @@ func (s *Service) PolicyXattr(dir *cache.Inode, name string) string {
 func (s *Service) SetPolicy() request.Op { return request.Steps(planLimit, s.applyPolicy) }
 
 func (s *Service) applyPolicy(q *request.Request) errno.Code {
-	switch q.DependOn(&q.In.Stamp); {
+	q.DependOn(&q.In.Stamp)
+	switch {
 	case q.Session.Features&wire.ClientOwners == 0: // such a mount has not checked the caller
 		return errno.EPERM
 	case s.Stats.MixedFormats && !q.Replayed && !q.In.Rec.HasAccounting():

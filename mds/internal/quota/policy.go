@@ -83,13 +83,15 @@ func (p *policy) put(row wire.OwnerQuota) {
 	if row.Owner.Kind() == wire.OwnerGroup {
 		count = &p.Groups
 	}
-	if p.changed[i] = true; found {
+	p.changed[i] = true
+	if found {
 		p.rows[i] = slices.Delete(p.rows[i], at, at+1)
 	}
 	if old.Own {
 		*count--
 	}
-	if row.Used = (wire.QuotaAmount{}); row.Own {
+	row.Used = (wire.QuotaAmount{})
+	if row.Own {
 		*count++
 	} else {
 		row = wire.OwnerQuota{Owner: row.Owner, OverSince: row.OverSince}
@@ -111,7 +113,8 @@ func (p *policy) setLimits(value []byte) errno.Code {
 			return errno.EINVAL
 		}
 		old := p.get(row.Owner)
-		if row.OverSince = old.OverSince; row.Soft != old.Soft {
+		row.OverSince = old.OverSince
+		if row.Soft != old.Soft {
 			row.OverSince = wire.QuotaAmount{}
 		}
 		p.put(row)

@@ -85,7 +85,8 @@ func (s *Service) Apply(q *request.Request) (e errno.Code) {
 
 func (s *Service) grant(q *request.Request, rules *policy, need wire.QuotaAmount) (wire.QuotaAmount, errno.Code) {
 	a, arrived := s.account(q.In, q.Quota.Owner), request.State[progress](q).arrived
-	for a.idle = false; a.phase == read || a.phase == granting; {
+	a.idle = false
+	for a.phase == read || a.phase == granting {
 		t := s.termsOf(q.In, rules, a.owner)
 		if a.phase == read {
 			s.Env.Work(len(a.holders))

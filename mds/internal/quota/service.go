@@ -260,7 +260,8 @@ func (s *Service) NotifyClients() {
 		s.Changed()
 	}
 	for _, client := range s.Sessions.All() {
-		if s.Env.Work(1); client.Alive() && client.Features&wire.ClientQuota != 0 {
+		s.Env.Work(1)
+		if client.Alive() && client.Features&wire.ClientQuota != 0 {
 			s.Sessions.Send(client, 0, 0, &wire.QuotaNotice{})
 		}
 	}

@@ -36,7 +36,8 @@ func (f *fixture) Peek(_ wire.Ino, done func()) *rstat.Task {
 
 // Flush also ends the reads.
 func (f *fixture) Flush() {
-	for f.Fixture.Flush(); len(f.reads) > 0; f.Fixture.Flush() {
+	f.Fixture.Flush()
+	for ; len(f.reads) > 0; f.Fixture.Flush() {
 		done := f.reads[0]
 		f.reads = f.reads[1:]
 		done()
@@ -90,7 +91,8 @@ func wantReply(t *testing.T, reply func() *wire.Reply, want errno.Code) {
 func TestRoundWaitsForAHolderUntilTheDeadline(t *testing.T) {
 	f := newFixture(t)
 	reply := f.ask(f.Client(2), 1)
-	if f.pass(9e9); reply() != nil {
+	f.pass(9e9)
+	if reply() != nil {
 		t.Fatal("the round did not wait for the holder")
 	}
 	f.pass(1e9)
@@ -106,7 +108,8 @@ func TestIdleAccountStaysForUnlinkedFilesOnly(t *testing.T) {
 	wantReply(t, reply, errno.EDQUOT)
 	f.pass(idleNs)
 	f.release(0)
-	if f.pass(idleNs); len(f.service.accounts) != 0 {
+	f.pass(idleNs)
+	if len(f.service.accounts) != 0 {
 		t.Error("the idle account is still open")
 	}
 }
@@ -133,7 +136,8 @@ func TestRefusalSeesWhatWasFreedJustBefore(t *testing.T) {
 	f.dir.Dir().Header.RBytes = 40
 	reply = f.ask(job, 50)
 	f.release(30) // answers the poll
-	if wantReply(t, reply, errno.EDQUOT); f.recalls() != 1 {
+	wantReply(t, reply, errno.EDQUOT)
+	if f.recalls() != 1 {
 		t.Errorf("%d recalls, want 1", f.recalls())
 	}
 	reply = f.ask(job, 50)

@@ -96,7 +96,8 @@ func (f *Fixture) Add(dir *cache.Inode, name string, mode uint32) *cache.Inode {
 func (f *Fixture) add(dir *cache.Inode, name string, ino wire.Ino, mode uint32) *cache.Inode {
 	in := f.Cache.Add(record.Inode{Ino: ino, Mode: mode, Nlink: 1, ObjectSize: 1 << 22})
 	f.Cache.Bind(f.Cache.Dentry(dir.Dir(), name), record.Primary, in)
-	if dir.Dir().Header.Entries++; in.IsDir() {
+	dir.Dir().Header.Entries++
+	if in.IsDir() {
 		f.Cache.CreateDir(in)
 	}
 	return in

@@ -86,7 +86,8 @@ func (d *Driver) Run() bool {
 		return false
 	}
 	d.reportDue = false
-	if d.send(Leader, d.lastSums()); d.Env.Rank == Leader {
+	d.send(Leader, d.lastSums())
+	if d.Env.Rank == Leader {
 		d.plan()
 	}
 	return d.Env.Rank == Leader
@@ -176,7 +177,8 @@ func (d *Driver) Export(mv migrate.Move, done func(errno.Code)) {
 	d.running++
 	mv.Balancing = true
 	d.Migrator.Start(mv, func(e errno.Code) {
-		if d.running--; len(d.queued) > 0 {
+		d.running--
+		if len(d.queued) > 0 {
 			d.queued[0]()
 			d.queued = d.queued[1:]
 		}

@@ -55,7 +55,8 @@ func TestOnlyTheLeaderMovesOnlyUnpinnedDirectories(t *testing.T) {
 	d.Handle(2, &wire.MoveDir{Ino: free.Ino()})
 	d.Handle(Leader, &wire.MoveDir{Ino: pinned.Ino()})
 	d.Handle(Leader, &wire.MoveDir{Ino: free.Ino()})
-	if f.Flush(); len(rec.moves) != 1 || rec.moves[0].Ino != free.Ino() || !rec.moves[0].Balancing {
+	f.Flush()
+	if len(rec.moves) != 1 || rec.moves[0].Ino != free.Ino() || !rec.moves[0].Balancing {
 		t.Errorf("moves: %+v", rec.moves)
 	}
 	if got := f.ToPeers[0].(*wire.MoveEnded); errno.Code(got.Errno) != errno.EBUSY {

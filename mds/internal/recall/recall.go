@@ -152,10 +152,13 @@ func (r *Recaller) ask(s *sessions.Session, n int) int {
 	defer func() { r.asked[s] = p }()
 	if owed := p.caps - (s.Released - p.released); owed <= p.caps/2 {
 		p.slowSince = 0
-	} else if p.slowSince = cmp.Or(p.slowSince, now); now-p.at < waitNs {
-		return owed
-	} else if now-p.at < min((now-p.slowSince)/2, againNs) { // the pause doubles
-		return 0
+	} else {
+		p.slowSince = cmp.Or(p.slowSince, now)
+		if now-p.at < waitNs {
+			return owed
+		} else if now-p.at < min((now-p.slowSince)/2, againNs) { // the pause doubles
+			return 0
+		}
 	}
 	n = min(n, s.Caps.Len()-r.floor(), maxStep, int(sessionLimit-p.recent.read(now)), int(rankLimit-r.recent.read(now)))
 	if n <= 0 {

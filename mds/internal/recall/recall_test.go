@@ -38,7 +38,8 @@ func newRecaller(excess int, sent *[]uint64, capsPerSession ...int) *Recaller {
 
 func TestLargestSessionsAreRecalledFirst(t *testing.T) {
 	var sent []uint64
-	if newRecaller(250, &sent, 200, 150, 300).Run(false); !slices.Equal(sent, []uint64{3, 1}) {
+	newRecaller(250, &sent, 200, 150, 300).Run(false)
+	if !slices.Equal(sent, []uint64{3, 1}) {
 		t.Errorf("recalled %v", sent)
 	}
 }
@@ -48,7 +49,8 @@ func TestCapsBeyondTheRecoveryBudgetAreRecalled(t *testing.T) {
 		var sent []uint64
 		r := newRecaller(0, &sent, 300, 700)
 		r.MaxTotal = limit
-		if r.Run(false); !slices.Equal(sent, want) {
+		r.Run(false)
+		if !slices.Equal(sent, want) {
 			t.Errorf("limit %d: recalled %v", limit, sent)
 		}
 	}

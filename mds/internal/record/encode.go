@@ -94,7 +94,8 @@ func (l *Linkage) Append(b []byte) []byte {
 	if l.Kind == Primary {
 		return append(l.Inode.put(b), 0xc0, 0xc0, 0)
 	}
-	if b = append(b, 0xc0); l.Charge == nil {
+	b = append(b, 0xc0)
+	if l.Charge == nil {
 		b = append(b, 0xc0)
 	} else if c := l.Charge; c.Owners != "" {
 		b = putString(putEach(putArray(b, 4), []uint64{c.Bytes, c.XattrBytes, c.Links}), string(c.Owners))
@@ -179,7 +180,8 @@ func (v *Header) Append(b []byte) []byte {
 	b = putUint(b, uint64(v.Of))
 	b = putUint(b, uint64(v.Frags))
 	b = putUint(b, uint64(v.From))
-	if b = v.putLater(putBool(b, v.Whole), more); len(more) > 4 {
+	b = v.putLater(putBool(b, v.Whole), more)
+	if len(more) > 4 {
 		b = putUint(b, uint64(v.OwnerMode))
 	}
 	if v.OwnersDelta {

@@ -23,7 +23,8 @@ func StoreHeader(ops []wire.ObjOp, encoded []byte) []wire.ObjOp {
 	for i := 0; ; i++ {
 		n := min(len(encoded), wire.MaxXattrs)
 		ops = append(ops, wire.ObjOp{Kind: wire.ObjSetXattr, Key: pieceName(i), Data: encoded[:n], DataLen: uint32(n)})
-		if encoded = encoded[n:]; n < wire.MaxXattrs {
+		encoded = encoded[n:]
+		if n < wire.MaxXattrs {
 			return ops
 		}
 	}

@@ -151,7 +151,8 @@ func (v *Inode) Limits() wire.QuotaAmount {
 
 // SetLimits changes it.
 func (v *Inode) SetLimits(limit wire.QuotaAmount) {
-	if v.ensureExtra().Quota = nil; !limit.IsZero() {
+	v.ensureExtra().Quota = nil
+	if !limit.IsZero() {
 		v.extra.Quota = []uint64{limit.Bytes, limit.Files}
 	}
 	v.dropEmptyExtra()

@@ -33,7 +33,8 @@ func (v *Inode) Layout() wire.Layout {
 func (v *Inode) SetLayout(l wire.Layout) {
 	file := v.Mode&ModeType == ModeReg
 	if file {
-		if v.Pool, v.ObjectSize = l.Pool, l.ObjectSize; l.Striped() {
+		v.Pool, v.ObjectSize = l.Pool, l.ObjectSize
+		if l.Striped() {
 			v.ObjectSize = 0
 		}
 	}

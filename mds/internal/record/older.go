@@ -132,7 +132,8 @@ func decodeOldEntry(b []byte) (e Entry, err error) {
 	if b[0] == 3 {
 		var old entry3
 		err = wire.Unmarshal(b, &old)
-		if v.entryHead, v.Moves = old.entryHead, old.Moves; old.Tables != nil {
+		v.entryHead, v.Moves = old.entryHead, old.Moves
+		if old.Tables != nil {
 			v.Tables = &tables4{tables3: *old.Tables}
 		}
 	} else {

@@ -121,8 +121,11 @@ func (r *Recovery) Continue() {
 			c.resent = c.resent[1:]
 			if m, isFlush := next.(*wire.CapUpdate); isFlush {
 				r.replayFlush(s, m)
-			} else if r.replayRequest(s, next.(*wire.Request)); r.waitsFor.Alive() {
-				return
+			} else {
+				r.replayRequest(s, next.(*wire.Request))
+				if r.waitsFor.Alive() {
+					return
+				}
 			}
 		}
 	}

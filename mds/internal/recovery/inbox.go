@@ -128,7 +128,8 @@ func (r *Recovery) handleQueued(turn env.Turn) (done bool) {
 		m.from.bytes, b.bytes = m.from.bytes-m.bytes, b.bytes-m.bytes
 		m.handle()
 	}
-	if b.draining = false; len(b.queue) == 0 && !r.Running() {
+	b.draining = false
+	if len(b.queue) == 0 && !r.Running() {
 		maps.DeleteFunc(b.senders, func(_ uint64, from *sender) bool { return !from.dropped })
 		b.queue, b.scratch, b.bytes = nil, nil, 0
 	}

@@ -200,7 +200,8 @@ func (r *Recovery) checkWindow() {
 	busy := func(s *sessions.Session) bool {
 		return s.State() == sessions.Evicting || reconnecting(s) && r.clients[s].lookups > 0
 	}
-	if r.Env.Timers.Stop(&r.window.timer); slices.ContainsFunc(r.Sessions.All(), undeclared) {
+	r.Env.Timers.Stop(&r.window.timer)
+	if slices.ContainsFunc(r.Sessions.All(), undeclared) {
 		r.Env.Timers.Set(&r.window.timer, r.windowEnd())
 	} else if !slices.ContainsFunc(r.Sessions.All(), busy) {
 		r.rejoin()

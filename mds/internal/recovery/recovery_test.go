@@ -96,11 +96,13 @@ func TestSilentSessionIsFencedAndStartsAQuietPeriod(t *testing.T) {
 	f.reconnect(f.a)
 	f.Env.Now = f.Env.Timers.Next()
 	f.r.Tick()
-	if f.r.Continue(); f.b.State() != sessions.Evicting || f.Env.Active() {
+	f.r.Continue()
+	if f.b.State() != sessions.Evicting || f.Env.Active() {
 		t.Fatalf("session %v, rank %v", f.b.State(), f.Env.State)
 	}
 	f.Sessions.Blocklisted(f.b.Instance, 1)
-	if f.r.Continue(); !f.Env.Active() || !f.a.Alive() || !f.Sessions.Quiet() {
+	f.r.Continue()
+	if !f.Env.Active() || !f.a.Alive() || !f.Sessions.Quiet() {
 		t.Errorf("rank %v, other session %v, quiet %v", f.Env.State, f.a.State(), f.Sessions.Quiet())
 	}
 }

@@ -36,7 +36,8 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 		r.Sessions.Evict(s, "what it says it holds others hold")
 		return false
 	}
-	if rec.Wanted = c.Wanted & issuer.Issuable(in); !r.Access.MayWrite(s, in) {
+	rec.Wanted = c.Wanted & issuer.Issuable(in)
+	if !r.Access.MayWrite(s, in) {
 		rec.Wanted &^= confine.WriteCaps
 	}
 	in.NoteCap(rec)

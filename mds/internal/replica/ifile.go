@@ -290,7 +290,8 @@ func (f *FragStats) collect(r *replica, done func(wire.FragStat, journal.Pos)) {
 			f.p.Open(ino, func(*cache.Inode) { again() })
 			return
 		}
-		if read = append(read, in); !f.p.HasHeader(in, again) {
+		read = append(read, in)
+		if !f.p.HasHeader(in, again) {
 			keep()
 			return
 		}

@@ -63,7 +63,8 @@ func (a *Ancestors) Published(ino wire.Ino) *wire.Upper {
 	case row != nil:
 		v.Up, v.Name, v.At = table.KnownDir(row.Parent), row.Name, row.Rank
 	default:
-		if v.Up, v.Name = table.KnownDir(up.Ino()), in.Primary().Name(); v.Up != up.Ino() {
+		v.Up, v.Name = table.KnownDir(up.Ino()), in.Primary().Name()
+		if v.Up != up.Ino() {
 			v.At = table.Get(up.Ino()).Rank
 		}
 	}

@@ -160,7 +160,8 @@ func (m *Manager) Settle() {
 	for _, o := range m.gathering {
 		m.engine.Touch(o.lock()) // clients may have released caps
 	}
-	for m.engine.Settle(); len(m.deferred) > 0; m.engine.Settle() {
+	m.engine.Settle()
+	for ; len(m.deferred) > 0; m.engine.Settle() {
 		fn := m.deferred[0]
 		m.deferred = m.deferred[1:]
 		fn()

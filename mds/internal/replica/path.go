@@ -86,7 +86,8 @@ func (d Dir) Visit(walk *subtree.Walk) Dir {
 func (a *Ancestors) Within(ino, top wire.Ino) (yes, known bool) {
 	d, known := a.Find(ino)
 	for remote := 0; known && d.ino != 0 && remote < a.maxHops(); {
-		if a.p.Env.Work(1); d.ino == top {
+		a.p.Env.Work(1)
+		if d.ino == top {
 			return true, true
 		}
 		if d.local == nil || a.p.Subtrees.Get(d.ino) != nil {
@@ -175,7 +176,8 @@ func (a *Ancestors) Nearest(dir *cache.Inode, xattr string) (val []byte, gap wir
 		if r == nil || r.value.Policy == nil {
 			return nil, d.ino
 		}
-		if d.value = r.value.Policy; gap == 0 && a.p.Env.PeerActive(r.auth) {
+		d.value = r.value.Policy
+		if gap == 0 && a.p.Env.PeerActive(r.auth) {
 			gap = d.ino
 		}
 	}

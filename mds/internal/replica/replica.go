@@ -45,7 +45,8 @@ func (r *replica) readable() bool {
 }
 
 func (r *replica) send(after journal.Pos, m *wire.DirLock) {
-	if m.Ino, m.ID = r.ino, r.id; r.id != 0 {
+	m.Ino, m.ID = r.ino, r.id
+	if r.id != 0 {
 		r.p.send(r.auth, after, m)
 	}
 }
@@ -149,7 +150,8 @@ func (r *replica) start() {
 }
 
 func (r *replica) apply(m *wire.DirLock) {
-	if r.used = r.p.Env.Now; carriesValue(m) || m.Timeout > 0 {
+	r.used = r.p.Env.Now
+	if carriesValue(m) || m.Timeout > 0 {
 		r.value = m
 	}
 	if m.Op == wire.ReplicaGrant {

@@ -122,12 +122,14 @@ func TestCountsWaitForAWriterOfThePreviousReplica(t *testing.T) {
 		l, _ := stats.ReadLock(p.dir)
 		p.request(p.auth, (*locker.LockSet).Rd, l)
 		p.auth.m.PeerUp(1)
-		if p.run(); writer.WaitingOn() != nil || stats.Exact(p.dir) {
+		p.run()
+		if writer.WaitingOn() != nil || stats.Exact(p.dir) {
 			t.Fatalf("%v: readable beside a writer", l)
 		}
 		p.other.Add(p.child, "f", record.ModeReg)
 		writer.Release(p.other.engine)
-		if p.run(); !stats.Exact(p.dir) || stats.Remote(p.dir).Entries != 1 {
+		p.run()
+		if !stats.Exact(p.dir) || stats.Remote(p.dir).Entries != 1 {
 			t.Errorf("%v: counts %+v", l, stats.Remote(p.dir))
 		}
 	}
@@ -157,7 +159,8 @@ func TestLateReadersShareTheNextGather(t *testing.T) {
 			t.Fatalf("gather %d: %d reports, locks %v", i, len(p.other.reports), p.auth.m.Locks(dir))
 		}
 		p.other.reports[i]()
-		if p.run(); served != want {
+		p.run()
+		if served != want {
 			t.Fatalf("gather %d: %d readers served, want %d", i, served, want)
 		}
 	}
@@ -173,7 +176,8 @@ func TestAncestorLastSeenAtAStoppedRankIsLocated(t *testing.T) {
 		0: {State: clustermap.RankActive, InoRanges: []uint64{1}}, 2: {State: clustermap.RankStopped}}}
 	p.other.Subtrees.Set(record.Subtree{Ino: p.child.Ino(), State: record.Imported, Rank: 2,
 		Parent: dir.Ino(), Name: "sub"})
-	if p.run(); p.other.m.Ancestors.Value(dir.Ino()) == nil {
+	p.run()
+	if p.other.m.Ancestors.Value(dir.Ino()) == nil {
 		t.Error("no replica of the parent")
 	}
 }

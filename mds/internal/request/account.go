@@ -26,7 +26,8 @@ func (p *Pipeline) account(q *Request) {
 		return
 	}
 	took := p.Env.Now - q.began
-	if q.began = 0; p.Observer != nil {
+	q.began = 0
+	if p.Observer != nil {
 		p.Observer.Ended(q)
 	}
 	if !q.IsInternal() && int(q.Op) < len(p.Latency.Ops) {

@@ -30,7 +30,8 @@ func (h *heldUpdates) add(q *Request) {
 	key := laneKey{q.Session, q.freesSpace(), !q.Op.Mutates()}
 	l := h.byKey[key]
 	if l == nil {
-		if l = (&lane{laneKey: key}); h.byKey == nil {
+		l = (&lane{laneKey: key})
+		if h.byKey == nil {
 			h.byKey = map[laneKey]*lane{}
 		}
 		h.byKey[key], h.lanes = l, append(h.lanes, l)

@@ -67,7 +67,8 @@ func (q *Request) uncached(ino wire.Ino) errno.Code {
 			return q.Find(ino)
 		}
 	}
-	if q.Remote = (Remote{Rank: at, Ino: ino}); ino != q.Ino {
+	q.Remote = (Remote{Rank: at, Ino: ino})
+	if ino != q.Ino {
 		return errno.EXDEV
 	}
 	return errno.Redirected

@@ -90,7 +90,8 @@ func (q *Request) ParkLocked(reason string) errno.Code {
 	if q.p.Observer != nil {
 		q.p.Observer.Parking(q, reason)
 	}
-	if q.Reason, q.parkedAt = reason, q.p.Env.Now; q.p.Trace.On() {
+	q.Reason, q.parkedAt = reason, q.p.Env.Now
+	if q.p.Trace.On() {
 		what := fmt.Sprintf("%v: %s", q, reason)
 		if l := q.WaitingOn(); l != nil && reason == WaitLock {
 			what += " " + l.String()

@@ -94,7 +94,8 @@ func (p *Pipeline) Handler(code wire.Op) Op { return p.ops[code] }
 
 // Receive takes a client's request. An update that is resent takes effect only once.
 func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
-	if s.Done.Acknowledge(m.Oldest); s.Done.Overfull() {
+	s.Done.Acknowledge(m.Oldest)
+	if s.Done.Overfull() {
 		p.Sessions.Evict(s, "it does not acknowledge its completed requests")
 		return
 	}
@@ -209,7 +210,8 @@ func (p *Pipeline) Ready() int { return len(p.ready) }
 // Settle brings the locks to rest and runs the woken requests, until nothing moves or the step
 // has become too long.
 func (p *Pipeline) Settle() {
-	for p.SettleLocks(); len(p.ready) > 0; p.SettleLocks() {
+	p.SettleLocks()
+	for ; len(p.ready) > 0; p.SettleLocks() {
 		for i := 0; i < len(p.ready); i++ { // the list grows
 			if p.Env.StepWork() >= SettleWork {
 				p.ready = p.ready[i:]
@@ -275,12 +277,14 @@ func (q *Request) Run() {
 
 func (q *Request) attempt() (e errno.Code) {
 	p := q.p
-	if p.Env.Work(requestWork); q.resume != nil {
+	p.Env.Work(requestWork)
+	if q.resume != nil {
 		return q.resume()
 	}
 	q.Unpin()
 	q.Locks.Begin()
-	if q.Stamp, q.multiStep = 0, false; q.versions != nil {
+	q.Stamp, q.multiStep = 0, false
+	if q.versions != nil {
 		q.versions.Begin()
 	}
 	switch {
@@ -333,7 +337,8 @@ func (q *Request) Finish() {
 	locks := q.Locks // its slice is worth keeping
 	*q = Request{}
 	q.Locks = locks
-	if p.free = append(p.free, q); done != nil {
+	p.free = append(p.free, q)
+	if done != nil {
 		done()
 	}
 }

@@ -56,7 +56,8 @@ func (q *Request) StatDir(dir *cache.Inode) *wire.InodeStat {
 // commit and that entry is durable, the reply is final, because no further watermark will follow.
 func (q *Request) Reply(rep *wire.Reply) errno.Code {
 	after := q.Stamp
-	if rep.Tid, rep.Early = q.Tid, q.Pos > q.p.Log.Durable() && !q.Replayed; q.Replayed {
+	rep.Tid, rep.Early = q.Tid, q.Pos > q.p.Log.Durable() && !q.Replayed
+	if q.Replayed {
 		after = max(after, q.Pos)
 	}
 	if after <= q.p.Log.Durable() {

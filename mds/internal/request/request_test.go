@@ -53,7 +53,8 @@ func TestReplyWaitsOnlyForUpdatesOfOtherClients(t *testing.T) {
 	if own() == nil || !own().Early || other() != nil {
 		t.Fatalf("before the journal write: author %+v, other client %+v", own(), other())
 	}
-	if x.Flush(); other() == nil {
+	x.Flush()
+	if other() == nil {
 		t.Error("no reply after the journal write")
 	}
 }
@@ -64,7 +65,8 @@ func TestResentUpdateIsAppliedOnce(t *testing.T) {
 	m.Tid, m.Flags = 9, wire.ReqRetry
 	x.Send(s, m)
 	again := x.Send(s, m)
-	if x.Flush(); x.applied != 1 || again() == nil || again().Early {
+	x.Flush()
+	if x.applied != 1 || again() == nil || again().Early {
 		t.Errorf("applied %d times, second reply %+v", x.applied, again())
 	}
 }
@@ -91,7 +93,8 @@ func TestUncachedInodeIsRedirectedOrStale(t *testing.T) {
 	s := x.Client(1)
 	m.Ino++
 	missing := x.Send(s, m)
-	if x.Flush(); missing() == nil || errno.Code(missing().Errno) != errno.ESTALE {
+	x.Flush()
+	if missing() == nil || errno.Code(missing().Errno) != errno.ESTALE {
 		t.Errorf("unknown inode: %+v", missing())
 	}
 	x.Subtrees.Set(record.Subtree{Ino: m.Ino, State: record.Exported, Rank: 3})
@@ -109,11 +112,13 @@ func TestUpdatesWaitForTheJournalBacklog(t *testing.T) {
 		x.Send(s, m)
 	}
 	held := x.Send(s, m)
-	if x.ReleaseThrottled(); held() != nil {
+	x.ReleaseThrottled()
+	if held() != nil {
 		t.Fatal("an update ran past the limit")
 	}
 	x.Flush()
-	if x.ReleaseThrottled(); held() == nil {
+	x.ReleaseThrottled()
+	if held() == nil {
 		t.Error("it did not run after the journal write")
 	}
 }

@@ -58,7 +58,8 @@ func (q *Request) Admit() errno.Code {
 	if q.Async() || !p.Cache.Crowded() || p.loads.Light(q.Session.Loads) {
 		return errno.OK
 	}
-	if q.admitted = true; len(p.crowded) == 0 {
+	q.admitted = true
+	if len(p.crowded) == 0 {
 		p.crowdedAt = p.Env.Now
 		p.Recall.Hurry()
 	}

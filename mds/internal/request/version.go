@@ -29,7 +29,8 @@ func (p *Pipeline) Version(o locker.Object) *locker.Lock {
 
 // HoldVersion names the version lock of o, in mode Wr or X, for as long as the other locks are held.
 func (q *Request) HoldVersion(o locker.Object, mode locker.Mode) {
-	if q.multiStep = true; mode == locker.X {
+	q.multiStep = true
+	if mode == locker.X {
 		q.versionLocks().X(q.p.Version(o))
 	} else {
 		q.versionLocks().Wr(q.p.Version(o))

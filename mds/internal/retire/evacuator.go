@@ -90,7 +90,8 @@ func (v *Evacuator) readFiles(links *cache.Dir, p *page) {
 	}
 	p.reading = true
 	v.Cache.FetchPage(links, p.from, filesPerRead, func(next string) {
-		if *p = (page{from: next}); v.Env.Retiring() && len(v.Subtrees.Roots()) == 0 {
+		*p = (page{from: next})
+		if v.Env.Retiring() && len(v.Subtrees.Roots()) == 0 {
 			v.exportFiles(links)
 		}
 	})
@@ -108,7 +109,8 @@ func (v *Evacuator) claim(ino wire.Ino, limit int) bool {
 func (v *Evacuator) exportFiles(links *cache.Dir) {
 	var claimed []wire.Ino
 	for dn := range links.Ascend {
-		if v.Env.Work(1); len(v.moving) >= filesAtOnce {
+		v.Env.Work(1)
+		if len(v.moving) >= filesAtOnce {
 			break
 		}
 		if dn.Kind() == record.Primary && dn.Type() != record.ModeDir && v.claim(dn.Ino(), filesAtOnce) {
@@ -142,7 +144,8 @@ func (v *Evacuator) export(ino wire.Ino, path string, to wire.Rank) {
 	mv := migrate.Move{Ino: ino, To: to, Why: fmt.Sprintf("rank %d is to stop", v.Env.Rank)}
 	mv.Patient = tries >= budgetedTries
 	v.migrator.Start(mv, func(e errno.Code) {
-		if delete(v.moving, ino); e == errno.OK {
+		delete(v.moving, ino)
+		if e == errno.OK {
 			delete(v.tries, ino)
 			v.Env.Timers.Set(&v.next, v.Env.Now)
 		} else if tries%60 == budgetedTries { // once a minute

@@ -48,7 +48,8 @@ func TestFileFollowsItsFirstDentry(t *testing.T) {
 	in := f.Add(f.Cache.LinksDir(0).Inode(), "f", record.ModeReg)
 	in.Rec.Backs = []record.Backpointer{{Dir: 2 << 40, Name: "f"}} // allocated by rank 1
 	v.Run()
-	if f.Flush(); len(rec.moves) != 1 || rec.moves[0].To != 1 || v.Done(nil) {
+	f.Flush()
+	if len(rec.moves) != 1 || rec.moves[0].To != 1 || v.Done(nil) {
 		t.Errorf("moves %+v, done %v", rec.moves, v.Done(nil))
 	}
 }

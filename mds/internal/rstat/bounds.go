@@ -60,7 +60,8 @@ func (b *boundSearch) run() bool {
 func (b *boundSearch) scan() {
 	table := b.s.d.Subtrees
 	for _, row := range table.All {
-		if b.s.d.Env.Work(1); row.Version() > b.version && (row.Named || table.Apart(row)) {
+		b.s.d.Env.Work(1)
+		if row.Version() > b.version && (row.Named || table.Apart(row)) {
 			b.todo = append(b.todo, &ascent{row, []wire.Ino{row.Parent}})
 		}
 	}
@@ -85,7 +86,8 @@ func (b *boundSearch) climb() {
 		a.path = append(a.path, in.Parent().Ino())
 		return
 	}
-	if b.todo = b.todo[:last]; ends {
+	b.todo = b.todo[:last]
+	if ends {
 		for _, passed := range a.path {
 			b.under[passed] = dir
 		}
@@ -96,7 +98,8 @@ func (b *boundSearch) climb() {
 	}
 	done := b.wait()
 	b.s.d.Open(ino, func(in *cache.Inode) {
-		if done(); in != nil && in.Primary() != nil { // else it is migrating, so the row will change
+		done()
+		if in != nil && in.Primary() != nil { // else it is migrating, so the row will change
 			a.path = append(a.path, in.Parent().Ino())
 			b.todo = append(b.todo, a)
 		}

@@ -28,7 +28,8 @@ func (s *Tracker) NoteChange(e *update.Entry, dn *cache.Dentry) {
 			s.addGrowth(d, in, delta)
 		}
 	case !in.IsStray():
-		if s.recount(in); edited && !s.MixedFormats {
+		s.recount(in)
+		if edited && !s.MixedFormats {
 			in.Rec.SetEdited(true)
 		}
 		s.MarkIfStale(in)

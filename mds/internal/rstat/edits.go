@@ -116,7 +116,8 @@ func (s *Tracker) startOrEnd(e *edit, in *cache.Inode) {
 func (s *Tracker) onePerDir(in *cache.Inode) (links []record.Backpointer) {
 	seen, all := map[wire.Ino]bool{}, s.InSnapshots(in)
 	for link := range in.Rec.AllBacks() {
-		if s.d.Env.Work(1); all || !seen[link.Dir] {
+		s.d.Env.Work(1)
+		if all || !seen[link.Dir] {
 			seen[link.Dir], links = true, append(links, link)
 		}
 	}
@@ -148,7 +149,8 @@ func (s *Tracker) countEdit(dn *cache.Dentry, file wire.Ino) {
 		s.MixedFormats = false
 		s.CountChange(dn.Dir())
 		e := s.d.Updates.BeginUnstamped()
-		if e.AddHeader(dn.Dir()); s.InSnapshots(dn.Dir().Inode()) {
+		e.AddHeader(dn.Dir())
+		if s.InSnapshots(dn.Dir().Inode()) {
 			e.AddDentry(dn) // a diff finds the file by the rewritten entry
 		}
 		s.pos = s.d.Updates.Submit(e)

@@ -46,7 +46,8 @@ func (s *Tracker) SetOwnerMode(d *cache.Dir, mode owners.Mode, shares owners.Tab
 	if d.Counts() {
 		d.SubRstat(all)
 	}
-	if d.Header.OwnerMode = mode; d.Counts() {
+	d.Header.OwnerMode = mode
+	if d.Counts() {
 		d.AddRstat(all)
 	}
 	s.MarkDirty(d.Whole().Inode())

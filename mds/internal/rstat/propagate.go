@@ -40,7 +40,8 @@ func (s *Tracker) Run() bool {
 // PropagateAll empties the queue, unless that takes half of what a step may do. The rest then
 // follows in the next steps.
 func (s *Tracker) PropagateAll() {
-	for s.require(); s.taken < s.required || len(s.dirty) > 0; s.require() {
+	s.require()
+	for ; s.taken < s.required || len(s.dirty) > 0; s.require() {
 		if s.d.Env.StepWork() >= env.MaxStepWork/2 {
 			return
 		}
@@ -97,7 +98,8 @@ func (s *Tracker) propagate() {
 	}
 	b := s.batch
 	done := b.sort(turn) && b.place(turn) && b.ascend(turn)
-	if b.submit(); done {
+	b.submit()
+	if done {
 		s.taken, s.batch = s.taken+b.taken, nil
 	}
 	if s.taken < s.required {
@@ -153,7 +155,8 @@ func (b *batch) place(turn env.Turn) bool {
 			last := len(b.path) - 1
 			switch at := b.path[last]; {
 			case b.depths[at] > 0:
-				if b.path = b.path[:last]; last > 0 {
+				b.path = b.path[:last]
+				if last > 0 {
 					b.depths[b.path[last-1]] = b.depths[at] + 1
 				}
 			case at.Dropped() || at.Primary() == nil || at.IsStub():
@@ -196,7 +199,8 @@ func (b *batch) ascend(turn env.Turn) bool {
 
 // dir moves a directory's delta into its parent.
 func (b *batch) dir(in *cache.Inode, depth int) {
-	if in.RstatDirty = false; gone(in) {
+	in.RstatDirty = false
+	if gone(in) {
 		return
 	}
 	if in.IsStub() || in.Primary() == nil || !hasHeader(in) {
@@ -222,7 +226,8 @@ func (b *batch) dir(in *cache.Inode, depth int) {
 		in.Rec.SetRstat(in.Dir().Outward())
 		b.replace(dn.Dir(), old, dn.Counted())
 		b.d.Env.Work(len(old.Owners) / ownerBytesPerUnit)
-		if b.journal(dn); len(in.Rec.Rstat().Owners) > entryOwnerBytes {
+		b.journal(dn)
+		if len(in.Rec.Rstat().Owners) > entryOwnerBytes {
 			b.submit()
 		}
 		// A reader does not wait for the later batch that a dirty parent may be in.
@@ -237,7 +242,8 @@ func (b *batch) file(in *cache.Inode) {
 	if !stale(in) || len(in.Rec.Backs) == 0 {
 		return
 	}
-	if b.queueEdit(in); in.Rec.Rstat() == chargeOf(in) {
+	b.queueEdit(in)
+	if in.Rec.Rstat() == chargeOf(in) {
 		return
 	}
 	var dn *cache.Dentry

@@ -111,11 +111,13 @@ func TestTasksDoNotGrowWithRootsRepeatsOrReaders(t *testing.T) {
 		w.stats.Handle(2, &wire.SumsAsk{Seq: 1, Below: roots, Left: 1e9})
 		w.stats.Read(w.top.Ino(), func() { served++ })
 	}
-	if w.filesAfter(0); w.stats.Tasks() != 9 {
+	w.filesAfter(0)
+	if w.stats.Tasks() != 9 {
 		t.Errorf("%d tasks, want one report and eight reads", w.stats.Tasks())
 	}
 	w.filesAfter(rstat.TimeoutNs)
-	if w.filesAfter(rstat.TimeoutNs); served != 100 {
+	w.filesAfter(rstat.TimeoutNs)
+	if served != 100 {
 		t.Errorf("%d readers served", served)
 	}
 }
@@ -126,7 +128,8 @@ func TestFileReportWaitsForAFragmentBeingImported(t *testing.T) {
 	w.f.Subtrees.Set(record.Subtree{Ino: dir, State: record.Exported, Rank: 1, Parent: wire.RootIno, Name: "d"})
 	w.f.Subtrees.Set(record.Subtree{Ino: frag, State: record.Importing, Rank: 1, Parent: dir, Name: "/80000"})
 	w.stats.Handle(2, &wire.Charge{Ino: file, Dir: dir, Name: "f"})
-	if w.f.Flush(); len(w.f.ToPeers) != 0 {
+	w.f.Flush()
+	if len(w.f.ToPeers) != 0 {
 		t.Errorf("the sender was sent back to the exporter: %+v", w.f.ToPeers[0])
 	}
 }

@@ -134,7 +134,8 @@ func sameCharge(n record.Rstat, c record.Charge) bool {
 
 // Charge counts a hard-linked file at dn, which counts nothing so far.
 func (s *Tracker) Charge(dn *cache.Dentry, in *cache.Inode) {
-	if s.recount(in); dn.Dir().Counts() {
+	s.recount(in)
+	if dn.Dir().Counts() {
 		in.Rec.ChargeOwners()
 	}
 	dn.SetCharge(in.Rec.Charge())

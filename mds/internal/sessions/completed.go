@@ -70,7 +70,8 @@ func (c *Completed) Acknowledge(oldest wire.Tid) {
 	if oldest <= c.oldest || oldest >= wire.ReadTid {
 		return
 	}
-	if c.oldest = oldest; len(c.list) < 32 {
+	c.oldest = oldest
+	if len(c.list) < 32 {
 		return // cheaper to keep a few than to filter every time
 	}
 	n, _ := slices.BinarySearch(c.highest, oldest) // one behind a higher tid goes with that

@@ -102,7 +102,8 @@ func (t *Table) fence(s *Session, closed journal.Pos) {
 	listed := closed == 0 || s.Busy() // the journal has it, or a segment head may come to list it
 	t.Then(s, func() {
 		if !s.mayCache() {
-			if t.forgetFenced(s); listed {
+			t.forgetFenced(s)
+			if listed {
 				t.journalClose(s)
 			}
 		}

@@ -18,7 +18,8 @@ func (s *Session) Busy() bool { return s.jobs.running }
 
 // Queue runs a job after the earlier ones of s. Short ones usually end before it returns.
 func (t *Table) Queue(s *Session, job env.Job) {
-	if s.jobs.queue = append(s.jobs.queue, job); !s.jobs.running {
+	s.jobs.queue = append(s.jobs.queue, job)
+	if !s.jobs.running {
 		s.jobs.running = true
 		t.Env.Do(func(turn env.Turn) bool { return t.runJobs(s, turn) })
 		s.jobs.late = s.jobs.running
@@ -32,7 +33,8 @@ func (t *Table) runJobs(s *Session, turn env.Turn) (done bool) {
 		}
 	}
 	late := s.jobs.late
-	if s.jobs = (jobs{}); late && s.state == Dead {
+	s.jobs = (jobs{})
+	if late && s.state == Dead {
 		t.retryOpens() // its client's next session waits for this
 	}
 	return true

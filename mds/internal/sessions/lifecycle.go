@@ -23,7 +23,8 @@ func (t *Table) Open(m OpenRequest) {
 		t.Host.Refuse(m.ID, m.Tid, &wire.Evicted{Reason: ReasonFenced})
 		return
 	case s != nil: // the first reply was lost, and the client counts its validity from this request
-		if s.Features = m.Features; s.state != Open && s.state != Stale {
+		s.Features = m.Features
+		if s.state != Open && s.state != Stale {
 			return
 		}
 		s.LastRenew, s.LastRequest = t.Env.Now, t.Env.Now
@@ -61,7 +62,8 @@ func (t *Table) sendOpened(s *Session, tid uint64) {
 	m, stamp := t.Host.Greeting(s)
 	m.Wall = t.Env.Wall
 	m.ValidityMs, m.KernelMs = uint32(t.Times.Validity/1e6), uint32(t.Times.Kernel()/1e6)
-	if m.Barrier = t.Store.Barrier(); s.Reclaim != nil {
+	m.Barrier = t.Store.Barrier()
+	if s.Reclaim != nil {
 		m.Inherited, m.Applied = true, s.Reclaim.applied
 	}
 	t.Send(s, stamp, tid, m)
@@ -107,7 +109,8 @@ func (t *Table) setStale(s *Session, stale bool) {
 	if stale == (s.state == Stale) && s.state != Opening {
 		return
 	}
-	if s.state = Open; stale {
+	s.state = Open
+	if stale {
 		s.state = Stale
 		t.Env.Infof("session %v (%s) is stale", s.Instance, s.Host)
 	}

@@ -193,7 +193,8 @@ func (t *Table) SendSafe() {
 		return
 	}
 	t.AdvanceSafe(t.Env.Now)
-	if t.Env.Timers.Stop(&t.safeTimer); t.Deadline() != 0 {
+	t.Env.Timers.Stop(&t.safeTimer)
+	if t.Deadline() != 0 {
 		t.Env.TickBy(&t.safeTimer, t.Deadline())
 	}
 }

@@ -223,7 +223,8 @@ func (m *Manager) takeSnapshots(next func()) {
 }
 
 func (m *Manager) ended(c *creation, o cut.Outcome) {
-	if m.entered(&o.Row); o.Errno == errno.ESTALE {
+	m.entered(&o.Row)
+	if o.Errno == errno.ESTALE {
 		c.misses++
 	}
 	if o.Errno != errno.OK {

@@ -66,7 +66,8 @@ func (m *Manager) trim() {
 	ids := slices.Clone(m.released[:min(len(m.released), wire.MaxSwept)])
 	m.trimming, m.released = true, m.released[len(ids):]
 	m.Sweeper.Trim(ids, func(unmerged map[wire.SnapID]bool, err error) {
-		if m.trimming = false; err != nil {
+		m.trimming = false
+		if err != nil {
 			m.Env.Errorf("free the space of %d deleted snapshots: %v; trying again later", len(ids), err)
 		}
 		for _, id := range ids {

@@ -144,7 +144,8 @@ func expired(s wire.SnapSchedule, rows []*wire.Snapshot) (ids []wire.SnapID) {
 				left[i], retained = left[i]-1, true
 			}
 		}
-		if later = periods; !retained {
+		later = periods
+		if !retained {
 			ids = append(ids, row.ID)
 		}
 	}

@@ -123,7 +123,8 @@ func (x *read) listed(e uint32, res []wire.ObjResult) {
 			x.out.More = false
 			break
 		}
-		if x.out.Next = kv.Key; isFrag && x.Part != wire.SnapFrags {
+		x.out.Next = kv.Key
+		if isFrag && x.Part != wire.SnapFrags {
 			frags[kv.Key] = x.inoOf(kv.Val)
 			continue
 		}
@@ -223,7 +224,8 @@ func (x *read) resolved() {
 // fill decodes a dentry. For a remote one it returns the rank that it names.
 func (x *read) fill(e *wire.SnapEntry, encoded []byte) wire.Rank {
 	dn, err := record.DecodeDentry(encoded)
-	if x.err, e.Stat.Ino = cmp.Or(x.err, err), dn.Ino; err != nil || !dn.HasInode() {
+	x.err, e.Stat.Ino = cmp.Or(x.err, err), dn.Ino
+	if err != nil || !dn.HasInode() {
 		e.Remote = true
 		return wire.Rank(dn.At - 1)
 	}

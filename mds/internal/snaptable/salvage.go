@@ -20,7 +20,8 @@ func (o Object) Salvage(done func(t *Table, unreadable []string, err error)) {
 				return
 			}
 			for _, kv := range res[0].Pairs {
-				if after = kv.Key; t.decode(kv) != nil {
+				after = kv.Key
+				if t.decode(kv) != nil {
 					unreadable = append(unreadable, kv.Key)
 				}
 			}

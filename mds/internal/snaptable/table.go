@@ -127,7 +127,8 @@ func (t *Table) changed() {
 }
 
 func (t *Table) put(row wire.Snapshot) {
-	if t.Last = max(t.Last, row.ID); t.rows == nil {
+	t.Last = max(t.Last, row.ID)
+	if t.rows == nil {
 		t.rows = map[wire.Ino][]*wire.Snapshot{}
 	}
 	if old := t.Get(row.ID); old != nil {

@@ -69,7 +69,8 @@ func (f *Follower) Done(errno uint32, res []wire.ObjResult) (caughtUp bool, err 
 		overtaken++
 	}
 	*f = *New(f.cfg, f.limit)
-	if f.overtaken = overtaken; errors.Is(err, errNewWriter) || errors.Is(err, errOvertaken) {
+	f.overtaken = overtaken
+	if errors.Is(err, errNewWriter) || errors.Is(err, errOvertaken) {
 		return false, nil
 	}
 	return false, err
@@ -100,7 +101,8 @@ func (f *Follower) expire() {
 	for n+1 < len(f.segments) && f.segments[n+1].start.Pos <= f.tail.header.Expire.Pos {
 		n++
 	}
-	if f.segments = f.segments[n:]; n > 0 {
+	f.segments = f.segments[n:]
+	if n > 0 {
 		f.cache.Flushed(f.segments[0].before, f.segments[0].start.Pos)
 	}
 }

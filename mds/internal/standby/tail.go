@@ -57,7 +57,8 @@ func (t *tail) done(errno uint32, res []wire.ObjResult, apply func(journal.Recor
 	if t.header, err = journal.DecodeHeader(b); err != nil {
 		return false, err
 	}
-	switch t.readsData = true; {
+	t.readsData = true
+	switch {
 	case previous.Inc == 0:
 		t.cursor = rankjournal.At(t.header.Expire)
 		return false, nil

@@ -38,7 +38,8 @@ type sought struct {
 
 // share returns what s must call with the place of ino. It returns nil if another search will call done.
 func (l *Locator) share(s *search, ino wire.Ino, done func(Place)) func(Place) {
-	if s.activeAt = l.Env.Now; s.depth < shareFromDepth {
+	s.activeAt = l.Env.Now
+	if s.depth < shareFromDepth {
 		return done
 	}
 	if other := l.sought[ino]; other != nil {
@@ -56,7 +57,8 @@ func (l *Locator) share(s *search, ino wire.Ino, done func(Place)) func(Place) {
 	own := &sought{by: s, waiting: []func(Place){done}}
 	l.sought[ino] = own
 	return func(p Place) {
-		if s.activeAt = l.Env.Now; l.sought[ino] == own {
+		s.activeAt = l.Env.Now
+		if l.sought[ino] == own {
 			delete(l.sought, ino)
 		}
 		for _, done := range own.waiting {

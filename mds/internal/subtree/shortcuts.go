@@ -131,7 +131,8 @@ func (t *Table) Below(roots ...wire.Ino) *Below {
 
 // Top returns the nearest root at or above in, or else its highest cached ancestor.
 func (b *Below) Top(in *cache.Inode) *cache.Inode {
-	for b.path = b.path[:0]; b.tops[in] == nil && in.Container() != nil && !slices.Contains(b.roots, in.Ino()); {
+	b.path = b.path[:0]
+	for b.tops[in] == nil && in.Container() != nil && !slices.Contains(b.roots, in.Ino()) {
 		b.path, in = append(b.path, in), in.Container()
 	}
 	b.table.env.Work(1 + len(b.path))

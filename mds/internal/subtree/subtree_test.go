@@ -11,7 +11,8 @@ import (
 func TestDelayIgnoresOneSlowClient(t *testing.T) {
 	var d Delay
 	for i := range 100 {
-		if d.Observe(2e6); i%20 == 0 {
+		d.Observe(2e6)
+		if i%20 == 0 {
 			d.Observe(9e9)
 		}
 	}
@@ -24,7 +25,8 @@ func TestDelayIgnoresOneSlowClient(t *testing.T) {
 	if d.Ns() < 7e8 || d.Ns() > 8e8 {
 		t.Errorf("everybody waits 800 ms, and the delay counts as %d ms", d.Ns()/1e6)
 	}
-	if d.Observe(1e6); d.Ns() != 1e6 {
+	d.Observe(1e6)
+	if d.Ns() != 1e6 {
 		t.Errorf("it is over, and counts as %d ms", d.Ns()/1e6)
 	}
 }
@@ -33,7 +35,8 @@ func TestWindowFollowsTheAnswers(t *testing.T) {
 	w := new(Delay).Window(0)
 	w.Answered(w.Size(), targetNs)
 	grown := w.Size()
-	if w.Answered(grown, 4*targetNs); grown != 2*MinWindow || w.Size() != MinWindow {
+	w.Answered(grown, 4*targetNs)
+	if grown != 2*MinWindow || w.Size() != MinWindow {
 		t.Errorf("%d after fast answers, %d after slow ones", grown, w.Size())
 	}
 }

@@ -98,7 +98,8 @@ func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 	t.version++
 	t.Shortcuts.Forget()
 	old, m = t.rows[rec.Ino], &Row{Subtree: rec, version: t.version}
-	if t.rows[rec.Ino] = m; rec.State == record.NoSubtree {
+	t.rows[rec.Ino] = m
+	if rec.State == record.NoSubtree {
 		delete(t.rows, rec.Ino)
 	}
 	if old.ImportedFrag() {
@@ -109,7 +110,8 @@ func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 	}
 	if t.IsExportedFrag(old) {
 		list := slices.DeleteFunc(t.exportedFrags[old.Parent], func(x *Row) bool { return x == old })
-		if t.exportedFrags[old.Parent] = list; len(list) == 0 {
+		t.exportedFrags[old.Parent] = list
+		if len(list) == 0 {
 			delete(t.exportedFrags, old.Parent)
 		}
 	}
@@ -135,7 +137,8 @@ func (t *Table) Journal(u *record.Update, rec record.Subtree) *Row {
 // Replace is Journal, and wakes the old row.
 func (t *Table) Replace(u *record.Update, rec record.Subtree) {
 	old := t.rows[rec.Ino]
-	if t.Journal(u, rec); old != nil {
+	t.Journal(u, rec)
+	if old != nil {
 		old.Wake()
 	}
 }

@@ -72,10 +72,12 @@ func (t *Tracer) Add(ino wire.Ino, c Client, ev Event) {
 	if !t.On() || t.only != 0 && ino != t.only {
 		return
 	}
-	if ev.Seq, ev.Us, ev.Ino = t.seq, t.env.Now/1000, ino.String(); c != nil {
+	ev.Seq, ev.Us, ev.Ino = t.seq, t.env.Now/1000, ino.String()
+	if c != nil {
 		ev.For, ev.Host = c.Name(), c.Mount()
 	}
-	if t.seq++; len(t.events) < MaxEvents {
+	t.seq++
+	if len(t.events) < MaxEvents {
 		t.events = append(t.events, ev)
 	} else {
 		t.dropped++

@@ -103,7 +103,8 @@ func TestLostAcknowledgementIsAskedForAgain(t *testing.T) {
 	p.mail = nil
 	p.coordinator.Run(1)
 	p.coordinator.Run(1 + resendNs)
-	if p.deliver(100); p.applied != 1 || p.finished != 1 {
+	p.deliver(100)
+	if p.applied != 1 || p.finished != 1 {
 		t.Errorf("applied %d times, %d commits are open", p.applied, p.coordinator.Len())
 	}
 }
@@ -120,7 +121,8 @@ func TestBallotAsksInRankOrderAndAbortsOnlyLockHolders(t *testing.T) {
 	}
 	b.Ask(&p, 1, wire.MaxRanks)
 	b.Vote(2, &wire.Prepared{Errno: 1})
-	if b.Abort(&p); len(p.mail) != 3 {
+	b.Abort(&p)
+	if len(p.mail) != 3 {
 		t.Errorf("%d messages, want two requests and one abort", len(p.mail))
 	}
 }

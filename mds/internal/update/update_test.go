@@ -13,7 +13,8 @@ func TestOnlyStampedEntriesDelayReplies(t *testing.T) {
 	f.Updates.Defer(record.Transaction{ID: 7})
 	e := f.Updates.BeginUnstamped()
 	e.AddInode(in)
-	if f.Updates.Submit(e); in.Stamp.Pos() != 0 || !f.Root.Dir().Dirty() || len(e.Parts) != 1 {
+	f.Updates.Submit(e)
+	if in.Stamp.Pos() != 0 || !f.Root.Dir().Dirty() || len(e.Parts) != 1 {
 		t.Errorf("unstamped: stamp %d, dirty %v, records %v", in.Stamp.Pos(), f.Root.Dir().Dirty(), e.Parts)
 	}
 	e = f.Updates.Begin()

@@ -6,10 +6,12 @@ func TestCallbackThatWaitsAgainRunsAtTheNextWake(t *testing.T) {
 	var l List
 	ran := false
 	l.Wait(func() { l.Wait(func() { ran = true }) })
-	if l.Wake(); ran {
+	l.Wake()
+	if ran {
 		t.Fatal("it ran in the same Wake")
 	}
-	if l.Wake(); !ran || len(l) != 0 {
+	l.Wake()
+	if !ran || len(l) != 0 {
 		t.Errorf("ran: %v, %d left", ran, len(l))
 	}
 }

@@ -28,7 +28,8 @@ func (r *record) saveWithConfig(text string) error {
 	if err != nil {
 		return err
 	}
-	if r.GivenCA = ""; c.AuthKey != "" {
+	r.GivenCA = ""
+	if c.AuthKey != "" {
 		if r.GivenCA, err = auth.Fingerprint(c.AuthKey); err != nil {
 			return err
 		}

@@ -106,7 +106,8 @@ func parseParameters(params map[string]string) (s volume.Spec, err error) {
 			s.OpsPerSecond = rate(units.Count, "a number of operations")
 		case "maxFiles":
 			n, bad := units.Count(params[key])
-			if s.MaxFiles = &n; bad != nil || n > math.MaxInt64 {
+			s.MaxFiles = &n
+			if bad != nil || n > math.MaxInt64 {
 				err = invalid("StorageClass parameter %s is %q, but must be a number of files", key, params[key])
 			}
 		case "mode":

@@ -115,7 +115,8 @@ func (p *poller) update(change func(s *state, now int64)) {
 func (p *poller) pollHealth(ctx context.Context) {
 	status, err := health.FetchStatus(ctx, p.env)
 	p.update(func(s *state, now int64) {
-		if s.Status.set(now, status, err); err == nil {
+		s.Status.set(now, status, err)
+		if err == nil {
 			s.Capacity = addCapacity(s.Capacity, capacityOf(status.OSDs, now))
 		}
 	})
@@ -154,7 +155,8 @@ func (p *poller) pollTop(ctx context.Context) {
 		frame = p.query.Run(sample)
 	}
 	p.update(func(s *state, now int64) {
-		if s.Top.set(now, &frame, err); err == nil {
+		s.Top.set(now, &frame, err)
+		if err == nil {
 			s.Traffic = addTraffic(s.Traffic, trafficPoint{now, sample.Seconds, frame.Total.Ops, frame.Total.Read, frame.Total.Write})
 		}
 		p.sample = sample

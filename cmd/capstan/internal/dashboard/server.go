@@ -74,7 +74,8 @@ func Listen(cfg Config, env *connect.Env, admin *adminc.Client) (*Server, error)
 	if err != nil {
 		return nil, fmt.Errorf("%w: choose another address with --listen", err)
 	}
-	if l = netutil.LimitListener(l, maxConnections); certs != nil {
+	l = netutil.LimitListener(l, maxConnections)
+	if certs != nil {
 		l = tls.NewListener(l, &tls.Config{Certificates: certs, MinVersion: tls.VersionTLS12})
 	}
 	brief := *admin

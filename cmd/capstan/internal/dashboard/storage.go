@@ -134,7 +134,8 @@ func storageOf(in inventory, status *health.Status) *storage {
 		d, host := &in.disks[i], parents[in.disks[i].ID]
 		d.Host, d.Device, d.Class = host.Name, nodes[d.ID].Device, nodes[d.ID].Class
 		s := cmp.Or(servers[d.Host], &server{Name: d.Host})
-		if servers[d.Host] = s; parents[host.ID].Type == "rack" {
+		servers[d.Host] = s
+		if parents[host.ID].Type == "rack" {
 			s.Rack = parents[host.ID].Name
 		}
 		s.OSDs, s.Used, s.Total = s.OSDs+1, s.Used+d.Used, s.Total+d.Total

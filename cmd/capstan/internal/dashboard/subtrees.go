@@ -94,7 +94,8 @@ func (m *subtreeMap) tiles(sample *top.Sample) (list []rankTiles) {
 				index[s.Path], r.Tiles = len(r.Tiles), append(r.Tiles, tile{Path: s.Path, Ino: s.Ino})
 			}
 			t := &r.Tiles[index[s.Path]]
-			if t.Load, r.Load = t.Load+s.Load, r.Load+s.Load; s.From != "" {
+			t.Load, r.Load = t.Load+s.Load, r.Load+s.Load
+			if s.From != "" {
 				t.Fragments++
 			}
 		}

@@ -178,7 +178,8 @@ func (j *job) findIn(r *round, dir string, files int64, k kind) error {
 			n, err := r.repeat(int64(len(entries)), 1, func(i int64) error {
 				return j.statFile(dir+"/"+entries[i].Name(), k.fileBytes())
 			})
-			if found += n; err != nil {
+			found += n
+			if err != nil {
 				return err
 			}
 		}

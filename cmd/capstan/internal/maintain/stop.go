@@ -131,7 +131,8 @@ func (v view) pgReasons() (reasons []Reason) {
 				left++
 			}
 		}
-		if touched = true; left < m.Pools[pg.Pool].MinSize {
+		touched = true
+		if left < m.Pools[pg.Pool].MinSize {
 			if blocked[pg.Pool]++; blocked[pg.Pool] == 1 {
 				example[pg.Pool] = pg
 			}
@@ -197,7 +198,8 @@ func (v view) rankReasons() (reasons []Reason) {
 		case in.Daemon.Name == "":
 			vacant++
 		case v.hosts(in.Daemon):
-			if held++; in.State != clustermap.RankActive {
+			held++
+			if in.State != clustermap.RankActive {
 				reasons = append(reasons, Reason{Check: "ranks",
 					Text: fmt.Sprintf("rank %d on mds.%s is not active yet, but in the state %v", r, in.Daemon.Name, in.State)})
 			}

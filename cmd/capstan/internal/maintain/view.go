@@ -121,7 +121,8 @@ func (c *Cluster) await(ctx context.Context, check func() (waitsFor string, err 
 		if text != said && c.Progress != nil {
 			c.Progress(text)
 		}
-		if said = text; !pause(ctx) {
+		said = text
+		if !pause(ctx) {
 			return ctx.Err()
 		}
 	}

@@ -82,7 +82,8 @@ func (s *state) setAddress(ctx context.Context, env *connect.Env, address string
 	}
 	monitors := env.Monitors().Addrs()
 	others := slices.DeleteFunc(slices.Clone(monitors), func(addr string) bool { return addr == change.Old })
-	if s.Addr = change.New; len(others) > 0 {
+	s.Addr = change.New
+	if len(others) > 0 {
 		route, err := netaddr.RouteTo(others)
 		if err == nil {
 			err = route.CheckReachable(change.New)

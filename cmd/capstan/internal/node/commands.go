@@ -45,7 +45,8 @@ func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
 	raw := blockdev.Is(d.Path)
 	if d.DB != "" || d.Path != "" && !raw {
 		link := dir
-		if dir = d.Path; raw {
+		dir = d.Path
+		if raw {
 			dir = s.state.dataDir(d, id)
 		}
 		if err := linkOSD(link, dir); err != nil {
@@ -77,7 +78,8 @@ func (s *server) locate(d *disk) (id wire.OSDID, device string, err error) {
 // identify returns the id of the OSD to run on a disk. A blank directory keeps the id of the disk
 // that it replaces. A blank device gets a new one, since the old device may come back.
 func (s *server) identify(ctx context.Context, d *disk) (id wire.OSDID, err error) {
-	if id = wire.NoOSD; d.Path != "" {
+	id = wire.NoOSD
+	if d.Path != "" {
 		if id, err = d.owner(s.env.Conf.Cluster); err != nil { // before the lock: a failed disk may hang
 			return 0, err
 		}

@@ -27,7 +27,8 @@ func (s *server) obey(ctx context.Context, mons *monc.Client) error {
 	if own.Retirement == mon.RetirementStopping {
 		return errRetired
 	}
-	if s.mdsAllowed = !own.MDSStopped; own.MDSStopped {
+	s.mdsAllowed = !own.MDSStopped
+	if own.MDSStopped {
 		s.env.Log.Info().Msg("no MDS runs here until `capstan server start-mds`")
 	}
 	return s.scaleMDS(s.wantedMDS(mons))

@@ -109,7 +109,8 @@ func openServer(dir string, o Options) (*server, error) {
 		return nil, err
 	}
 	if o.Settings.Given("osd_size") { // or a start without the flag would enlarge the OSDs for good
-		if s.sized, err = true, c.Update("osd_size"); err != nil {
+		s.sized, err = true, c.Update("osd_size")
+		if err != nil {
 			return nil, err
 		}
 	}

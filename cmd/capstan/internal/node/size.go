@@ -47,7 +47,8 @@ func (s *server) disksOn(path string) (n uint64) {
 	s.stateMu.Lock()
 	dirs := make([]string, len(s.state.Disks))
 	for i, d := range s.state.Disks {
-		if dirs[i] = d.Path; d.Path == "" {
+		dirs[i] = d.Path
+		if d.Path == "" {
 			dirs[i] = s.state.dir
 		}
 	}

@@ -54,7 +54,8 @@ func (s *stalledStore) Do(ctx context.Context, obj wire.ObjectID, ops []wire.Obj
 
 func (s *stalledStore) List(ctx context.Context, pool uint32, each func([]wire.PGObject, int, int)) error {
 	return s.Objects.List(ctx, pool, func(objs []wire.PGObject, done, total int) {
-		if each(objs, done, total); done == total/2 {
+		each(objs, done, total)
+		if done == total/2 {
 			s.stall()
 		}
 	})
@@ -97,7 +98,8 @@ func (pt *fixture) churn(cl *client.Client, check *stalledStore, prefix string, 
 		}
 		err = errors.Join(err, cl.Setxattr(k, pt.ino["g"], "user.big", bytes.Repeat([]byte{byte(i)}, 60<<10), 0))
 		now, headErr := pt.journalStart()
-		if err = errors.Join(err, headErr); now > start {
+		err = errors.Join(err, headErr)
+		if now > start {
 			start, trims = now, trims-1
 			err = errors.Join(err, check.awaitPoll(pt.Context()))
 		}

@@ -65,7 +65,8 @@ func findPaths(ctx context.Context, e *connect.Env, list []health.Damage) error 
 	}
 	return walk.Paths(ctx, s, p, slices.Sorted(maps.Keys(byInode)), func(ino wire.Ino, path string, err error) {
 		for _, d := range byInode[ino] {
-			if d.Path = path; errors.Is(err, walk.ErrNoName) {
+			d.Path = path
+			if errors.Is(err, walk.ErrNoName) {
 				d.Note = "its file was removed, or has lost its name"
 			} else if err != nil {
 				d.Note = "no path: " + err.Error()

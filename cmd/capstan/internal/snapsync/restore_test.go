@@ -221,7 +221,8 @@ func TestDryRunOfARestoreOnlyListsTheChanges(t *testing.T) {
 		_, err := newCopier(t).Restore(t.Context(), snapshot+below, RestoreOptions{DryRun: func(c snapdiff.Change) {
 			got = append(got, strings.Join(strings.Fields(c.String()), " "))
 		}})
-		if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+		slices.Sort(got)
+		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("got %q, %v; want %q", got, err, want)
 		}
 	}

@@ -73,7 +73,8 @@ const measureJobs = 16
 // a depth. It goes on after a failure.
 func Measure(ctx context.Context, path string, depth uint64) ([]Snapshot, error) {
 	if at, err := locate(path); err == nil {
-		if at.close(); len(at.below) == 0 {
+		at.close()
+		if len(at.below) == 0 {
 			list, err := ListInDetail(at.path)
 			list = slices.DeleteFunc(list, func(s Snapshot) bool { return s.Name != at.name })
 			if err == nil && len(list) == 0 {

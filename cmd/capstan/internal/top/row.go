@@ -70,7 +70,8 @@ func (g *group) row(by Grouping, userName func(uint32) string) Row {
 	}
 	r.UID, r.Users, r.Client, r.Clients = largest(users), len(users), largest(clients), len(clients)
 	r.Job, r.Jobs = largest(jobs), len(jobs)
-	if r.User = "(others)"; r.UID != otherUsers {
+	r.User = "(others)"
+	if r.UID != otherUsers {
 		r.User = userName(r.UID)
 	}
 	for _, e := range g.entries {
@@ -91,7 +92,8 @@ func (g *group) mainDir() (main string) {
 	loads := map[string]float64{}
 	for _, e := range g.entries {
 		for path := e.Path; path != ""; path = usage.Parent(path) {
-			if loads[path] += e.load(); path == "/" {
+			loads[path] += e.load()
+			if path == "/" {
 				break
 			}
 		}

@@ -63,7 +63,8 @@ func (s *Screen) Run(ctx context.Context, sampler *Sampler, interval time.Durati
 				return err
 			}
 		case r := <-results:
-			if s.sample, s.err = r.sample, r.err; errors.Is(r.err, ErrClientKey) {
+			s.sample, s.err = r.sample, r.err
+			if errors.Is(r.err, ErrClientKey) {
 				return r.err
 			}
 		case key := <-keys:

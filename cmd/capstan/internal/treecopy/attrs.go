@@ -152,7 +152,8 @@ func (c *copier) applyXattrs(want attributes, dst *node, noXattrs bool) (changed
 		} else {
 			failed = dst.RemoveXattr(name)
 		}
-		if err = errors.Join(err, failed); name == accessACL {
+		err = errors.Join(err, failed)
+		if name == accessACL {
 			changedMode, aclFailed = true, failed != nil
 		}
 	}

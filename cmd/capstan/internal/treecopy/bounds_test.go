@@ -21,7 +21,8 @@ type census struct {
 func (c *census) visit(_ *job, d *dir, e entry) (*dir, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.visits[d.path(e.Name)]++; e.Name[0] != 'd' {
+	c.visits[d.path(e.Name)]++
+	if e.Name[0] != 'd' {
 		return nil, nil
 	}
 	c.open++

@@ -117,7 +117,8 @@ func (c *copier) prepare(d *dir) (err error) {
 		}
 		d.inherits = false
 	}
-	if c.findVirtualXattrs(d); d.virtual {
+	c.findVirtualXattrs(d)
+	if d.virtual {
 		c.check(d, "", c.copySettings(d))
 	}
 	if c.pass == 1 || d.fresh {
@@ -176,7 +177,8 @@ func (c *copier) leave(d *dir) error {
 	if err != nil {
 		return inDestination(err)
 	}
-	if err = c.apply(d, want, d.dst, d.fresh, d.startedBare()); fsync {
+	err = c.apply(d, want, d.dst, d.fresh, d.startedBare())
+	if fsync {
 		err = errors.Join(err, d.dst.Fsync())
 	}
 	return inDestination(err)

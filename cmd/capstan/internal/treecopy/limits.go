@@ -168,7 +168,8 @@ func (c *copier) despiteFlags(n *node, want uint32, change func() error) error {
 	if flags == 0 || n.SetFlags(0) != nil {
 		return errors.Join(err, flagsErr)
 	}
-	if err = errors.Join(change(), n.Stat()); n.Nlink == 0 {
+	err = errors.Join(change(), n.Stat())
+	if n.Nlink == 0 {
 		return err
 	}
 	return errors.Join(err, n.SetFlags(flags))

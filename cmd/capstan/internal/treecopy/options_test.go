@@ -36,7 +36,8 @@ func expectFiles(t *testing.T, root string, want ...string) {
 		}
 		return err
 	}))
-	if slices.Sort(want); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
+	slices.Sort(want)
+	if !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 		t.Errorf("%s has %q, want %q", root, got, want)
 	}
 }
@@ -90,7 +91,8 @@ func TestDryRunListsWhatTheCopyThenDoes(t *testing.T) {
 	}
 	expect := func(want ...string) {
 		t.Helper()
-		if slices.Sort(lines); !slices.Equal(lines, want) {
+		slices.Sort(lines)
+		if !slices.Equal(lines, want) {
 			t.Errorf("got %q, want %q", lines, want)
 		}
 	}

@@ -43,7 +43,8 @@ func openRoots(c *Copy) (_ *roots, err error) {
 	r.srcID, r.inSnapshot = identify(r.src), inSnapshot(r.src)
 	inside := fmt.Errorf("the destination %s is the source %s, or lies inside it", c.Destination, c.Source)
 	if r.dst, err = openRoot(c.Destination, c.DestinationDir); errors.Is(err, unix.ENOENT) && c.Destination != "" {
-		if err = r.createDestination(c, inside); c.DryRun != nil {
+		err = r.createDestination(c, inside)
+		if c.DryRun != nil {
 			return r, err
 		}
 	}
@@ -143,7 +144,8 @@ func (r *run) openTop() (*dir, error) {
 	} else {
 		d.inherits = true
 		d.choose(r.pickedNames())
-		if r.findVirtualXattrs(d); d.virtual && err == nil {
+		r.findVirtualXattrs(d)
+		if d.virtual && err == nil {
 			_, err = r.findDirLayout(d)
 		}
 	}
@@ -183,7 +185,8 @@ func identify(n *node) dirID {
 	id := dirID{inodeID: n.ID()}
 	if cluster, found, _ := n.GetXattr("ceph.cluster_fsid"); found {
 		var st unix.Statx_t
-		if id.cluster = cluster; unix.Statx(n.FD, "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st) == nil {
+		id.cluster = cluster
+		if unix.Statx(n.FD, "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st) == nil {
 			id.birth = st.Btime
 		}
 	}

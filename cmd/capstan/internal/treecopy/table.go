@@ -153,7 +153,8 @@ func (t *table[V]) openDisk() error {
 }
 
 func (t *table[V]) close() error {
-	if t.memory = nil; t.disk == nil {
+	t.memory = nil
+	if t.disk == nil {
 		return nil
 	}
 	return t.disk.Close()

@@ -121,7 +121,8 @@ func (v *verifier) conclude(differs string, err error) error {
 }
 
 func (v *verifier) compareDir(d *dir) (differs string, err error) {
-	if v.findVirtualXattrs(d); d.virtual {
+	v.findVirtualXattrs(d)
+	if d.virtual {
 		layout, err := v.findDirLayout(d)
 		if err != nil {
 			return "", err

@@ -16,7 +16,8 @@ func TestBadReadsAddUpForOneStore(t *testing.T) {
 		reads, want uint64
 	}{{1, 3, 3}, {1, 0, 3}, {1, 2, 5}, {2, 1, 1}} {
 		b := loadBadReads(path, wire.UUID{run.store}, func() uint64 { return run.reads }, zerolog.Nop())
-		if b.current(); b.current().Count != run.want {
+		b.current()
+		if b.current().Count != run.want {
 			t.Errorf("run %d: %+v, want %d", i, b.current(), run.want)
 		}
 	}

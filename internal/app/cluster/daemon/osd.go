@@ -64,7 +64,8 @@ func watchOSD(d *Daemon, run *osdserver.Daemon) (stop func() error) {
 	noting.Go(func() { exits.Note(d.env, &running) })
 	return sync.OnceValue(func() error {
 		ended := running
-		if ended.Reason = "it was stopped"; run.Err() != nil {
+		ended.Reason = "it was stopped"
+		if run.Err() != nil {
 			ended.Reason = "it failed: " + run.Err().Error()
 		}
 		noting.Go(func() { exits.Note(d.env, &ended) }) // the disk may hang

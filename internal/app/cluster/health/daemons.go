@@ -72,7 +72,8 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 				var network osdserver.NetworkState
 				hasNetwork := ask(name, "network", &network) == nil // 0.2.0 has none
 				mu.Lock()
-				if stores[name], badReads[name] = st, bad; hasNetwork {
+				stores[name], badReads[name] = st, bad
+				if hasNetwork {
 					networks[name] = network
 				}
 				mu.Unlock()

@@ -60,7 +60,8 @@ func addRecovery(ctx context.Context, e *connect.Env, s *Status) error {
 		return ctx.Err()
 	}
 	again, err := recovery(ctx, e)
-	if s.Recovery = again; err != nil || again == nil {
+	s.Recovery = again
+	if err != nil || again == nil {
 		return err
 	}
 	if again.Missing < r.Missing {

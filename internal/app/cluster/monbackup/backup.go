@@ -31,7 +31,8 @@ func Save(ctx context.Context, c *adminc.Client, path string) (mon.State, error)
 	var newest Snapshot
 	errs := []error{errors.New("no monitor sent its state")}
 	for _, a := range adminc.Survey[Snapshot](ctx, c, c.Names("mon."), "backup") {
-		if errs = append(errs, a.Err); a.Err == nil && a.Value.Index > newest.Index {
+		errs = append(errs, a.Err)
+		if a.Err == nil && a.Value.Index > newest.Index {
 			newest = a.Value
 		}
 	}

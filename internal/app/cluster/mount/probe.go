@@ -38,7 +38,8 @@ func probe(cl *client.Client, k *client.Caller) (err error) {
 		}
 	}
 	_, f, e := cl.Create(k, wire.RootIno, name, 0o600, 0, uint32(os.O_RDWR|os.O_CREATE|os.O_EXCL))
-	if step("create", e); err != nil {
+	step("create", e)
+	if err != nil {
 		return err
 	}
 	_, e = cl.Write(k, f, text, 0, client.WriteFlags{})

@@ -95,7 +95,8 @@ func (t *Tracker) update(cluster *wire.Settings) {
 		if !t.reads(k) || differs && !k.Scope().Live {
 			continue
 		}
-		if k.Copy(&next, wanted); differs {
+		k.Copy(&next, wanted)
+		if differs {
 			t.log.Info().Str("setting", k.Name).Str("value", k.Value(wanted)).Msg("setting changed")
 		}
 	}

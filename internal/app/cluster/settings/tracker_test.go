@@ -45,7 +45,8 @@ func TestReportSaysWhatARestartWouldChange(t *testing.T) {
 		Value{Setting: "object_size", Value: "1MiB", Source: conf.FromCluster, NeedsRestart: true, AfterRestart: "4MiB"})
 	write("")
 	has(Value{Setting: "slow_op", Value: "2s", Source: conf.FromFile, Cluster: "5s", NeedsRestart: true, AfterRestart: "5s"})
-	if write("slow_op = 'never'"); tracker.Report().FileError == "" {
+	write("slow_op = 'never'")
+	if tracker.Report().FileError == "" {
 		t.Error("a file that would stop the next start is not reported")
 	}
 }

@@ -98,7 +98,8 @@ func (r *Ring) addKey(k Key, now int64) error {
 		return err
 	}
 	if old, ok := r.ByPublic(k.Public); ok {
-		if k.Identity.Key = old.Identity.Key; k.Identity != old.Identity {
+		k.Identity.Key = old.Identity.Key
+		if k.Identity != old.Identity {
 			return fmt.Errorf("the public key belongs to key %q", old.Identity.Name)
 		}
 		return nil // the request was sent again

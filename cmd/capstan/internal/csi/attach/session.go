@@ -82,7 +82,8 @@ func (s session) list(dir string) (names []string, err error) {
 	for more := true; more && err == nil; {
 		more = false
 		err = s.fs.Readdir(s.caller, f, cookie, func(e *client.DirEntry) bool {
-			if cookie, more = e.Cookie, true; e.Name != "." && e.Name != ".." {
+			cookie, more = e.Cookie, true
+			if e.Name != "." && e.Name != ".." {
 				names = append(names, e.Name)
 			}
 			return true
