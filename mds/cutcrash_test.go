@@ -37,7 +37,7 @@ func TestTruncateIsRedoneAfterACrash(t *testing.T) {
 		if a := c.stat(f); a.Size != 4097 {
 			t.Fatalf("seed %d: size %d", seed, a.Size)
 		}
-		w.until("cut", func() bool { return w.r.cuts.Len() == 0 && w.r.cache.Inode(f).Rec.CutFrom == 0 })
+		w.until("cut", func() bool { return w.r.truncator.Len() == 0 && w.r.cache.Inode(f).Rec.CutFrom == 0 })
 		for i := uint64(1); i < 20; i++ {
 			o := w.store[wire.DataObject(2, f, i)]
 			if i == 1 && len(o.Data) != 1 || i > 1 && o != nil {
@@ -60,7 +60,7 @@ func TestStopAfterReplayKeepsTheCuts(t *testing.T) {
 		w.crash()
 		w.nextLife()
 		w.until("journal open", func() bool { return w.r.log.Writable() })
-		if w.r.cuts.Len() == 0 && w.r.cache.Inode(f) != nil && w.r.cache.Inode(f).Rec.CutFrom != 0 {
+		if w.r.truncator.Len() == 0 && w.r.cache.Inode(f) != nil && w.r.cache.Inode(f).Rec.CutFrom != 0 {
 			stopped++
 		}
 		w.step(Event{Kind: Stop})

@@ -22,10 +22,10 @@ func TestSessionEndsWhileItsTruncateCuts(t *testing.T) {
 	c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})
 	w.hold = true
 	c2.request(wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetSize, Attr: wire.SetAttr{Size: 1}})
-	for w.r.cuts.Len() == 0 && len(w.pending) > 0 {
+	for w.r.truncator.Len() == 0 && len(w.pending) > 0 {
 		w.one(func(int) int { return 0 })
 	}
-	if w.r.cuts.Len() != 1 {
+	if w.r.truncator.Len() != 1 {
 		t.Fatal("nothing is being cut")
 	}
 	c2.send(0, &wire.SessionClose{})

@@ -235,7 +235,7 @@ func TestTruncateCutsObjects(t *testing.T) {
 		if a := c.stat(f); a.Size != 2*4096+10 {
 			t.Fatalf("size %d", a.Size)
 		}
-		w.until("cut", func() bool { return w.r.cuts.Len() == 0 })
+		w.until("cut", func() bool { return w.r.truncator.Len() == 0 })
 		if o := w.store[wire.DataObject(2, f, 2)]; len(o.Data) != 10 {
 			t.Fatalf("block 2 has %d bytes", len(o.Data))
 		}

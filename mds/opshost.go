@@ -24,11 +24,11 @@ func (r *Rank) initRequests() {
 	r.sessions.Requests, r.requests.Guard = r.requests, r.guard
 	r.names = &namespace.Tree{Locator: r.locator, Log: &r.log, Updates: r.updates, Inos: &r.inos,
 		Stats: r.stats, Replicas: r.replicas, Unlinked: r.unlinked}
-	r.strays, r.cuts = namespace.NewStrays(r.names, r.sessions, r.data), purge.NewTruncator(r.data)
+	r.strays, r.truncator = namespace.NewStrays(r.names, r.sessions, r.data), purge.NewTruncator(r.data)
 	walker := &ancestry.Walker{Locator: r.locator, Log: &r.log, Peers: r.peers, Replicated: r.replicas.Ancestors.Within}
 	r.txns.Init(crossrank.Deps{Tree: r.names, Strays: r.strays, Requests: r.requests, Leases: r.leases,
 		Ancestry: walker, Peers: r.peers, DropPrepare: r.dropPrepare})
-	r.ops = &ops.Server{Tree: r.names, Strays: r.strays, Truncator: r.cuts, Requests: r.requests, Caps: r.caps,
+	r.ops = &ops.Server{Tree: r.names, Strays: r.strays, Truncator: r.truncator, Requests: r.requests, Caps: r.caps,
 		Transactions: r.txns, Ancestry: walker, Guard: r.guard,
 		Layouts: &layout.Policy{Env: &r.env, Ancestors: &r.replicas.Ancestors,
 			Default: wire.PlainLayout(r.cfg.DataPool, r.cfg.ObjectSize)},

@@ -83,14 +83,14 @@ type Rank struct {
 	quotas      *quota.Service
 
 	// requests
-	requests *request.Pipeline
-	guard    *guard.Guard
-	names    *namespace.Tree
-	strays   *namespace.Strays
-	cuts     *purge.Truncator
-	txns     *crossrank.Manager
-	ops      *ops.Server
-	delegate *delegate.Service
+	requests  *request.Pipeline
+	guard     *guard.Guard
+	names     *namespace.Tree
+	strays    *namespace.Strays
+	truncator *purge.Truncator
+	txns      *crossrank.Manager
+	ops       *ops.Server
+	delegate  *delegate.Service
 
 	recovery *recovery.Recovery
 	explain  *diag.Explainer

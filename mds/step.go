@@ -137,8 +137,8 @@ func (r *Rank) background() {
 	if r.env.Active() { // earlier, a client may still report that it has a stray open
 		r.strays.Run(r.inos.Next(), r.log.InFlight() == 0 && !r.log.Deferring())
 	}
-	if r.cuts.Len() > 0 {
-		r.cuts.Run(r.log.Durable())
+	if r.truncator.Len() > 0 {
+		r.truncator.Run(r.log.Durable())
 		r.settle()
 	}
 	r.quotas.Census.Run()

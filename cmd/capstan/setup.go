@@ -45,7 +45,7 @@ func initCmd() *cobra.Command {
 				return err
 			}
 			cmd.PrintErrf("Created a cluster. Its admin key is in %s.\nStart it with: capstan server --dir %s\n"+
-				"Other hosts join with this token, which expires in %v:\n", o.ConfPath(), o.Dir, ttl)
+				"Other servers join with this token, which expires in %v:\n", o.ConfPath(), o.Dir, ttl)
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), token)
 			return err
 		}}
