@@ -69,8 +69,6 @@ type finding struct {
 	text  string      // what a command or daemon printed, or a description
 }
 
-func (f finding) has(facts fact) bool { return f.facts&facts == facts }
-
 func (f finding) says(text string) bool { return strings.Contains(f.text, text) }
 
 func (f finding) Error() string {

@@ -60,7 +60,7 @@ func locate(path string) (*place, error) {
 	case client.InSnapshot(wire.Ino(dir.Ino)):
 		err = fmt.Errorf("%q is in a snapshot: give the path that it has, or had, in the live tree", path)
 	case slices.Contains(rest, ".."):
-		err = fmt.Errorf("%q leads through a directory that does not exist: write it without ..", path)
+		err = fmt.Errorf("%q leads through a directory that does not exist: leave out the \"..\"", path)
 	}
 	if err != nil {
 		dir.Close()
