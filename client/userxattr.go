@@ -91,7 +91,6 @@ func (c *Client) lossesBelow(o *op.Op, dir *inode.Inode) ([]byte, error) {
 		if err != nil || len(text) <= wire.MaxXattrValue {
 			return text, err
 		}
-		older := (len(report.Losses) + 3) / 4
-		report.Losses, report.Omitted = report.Losses[older:], report.Omitted+uint64(older)
+		report = report.Latest(len(report.Losses) * 3 / 4)
 	}
 }

@@ -35,7 +35,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 		return err
 	}
 	if fl.FromMmap {
-		who.UID = in.Attr.UID // the kernel writes such pages for nobody
+		who = usage.Actor{UID: in.Attr.UID, PID: o.PID} // the kernel writes such pages for nobody
 	} else if fl.Append {
 		h.BecomeAppending()
 		for !in.Use.BeginAppend() {

@@ -42,6 +42,12 @@ type Report struct {
 	Others  uint64 `json:"others,omitempty"` // of other users, or at unknown places, which the caller may not see
 }
 
+// Latest keeps so many losses, and counts the rest as omitted.
+func (r Report) Latest(n int) Report {
+	older := len(r.Losses) - n
+	return Report{Losses: r.Losses[older:], Omitted: r.Omitted + uint64(older), Others: r.Others}
+}
+
 // Below selects the losses at or below a path that are of the wanted users, and makes their paths begin there.
 func (r Report) Below(dir string, wanted func(uid uint32) bool) Report {
 	selected := Report{Losses: []Loss{}, Omitted: r.Omitted}
