@@ -90,11 +90,10 @@ func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) err
 	if err := quotas.SetDirectory(dir, limits); err != nil {
 		return err
 	}
-	row, err := quotas.OfDirectory(dir)
+	hard, err := quotas.OfDirectory(dir)
 	if err != nil {
 		return fmt.Errorf("the quota was set, but cannot be shown: %w", err)
 	}
-	hard := wire.QuotaAmount{Bytes: row.Bytes.Limit, Files: row.Files.Limit}
 	_, err = printable.Fprintf(cmd.OutOrStdout(), "directory %s: %s\n", dir, limitsText(hard, wire.QuotaAmount{}))
 	return err
 }

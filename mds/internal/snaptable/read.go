@@ -112,6 +112,9 @@ func (r *reading) follow(pairs []wire.KV) (stored Header, followed bool, _ error
 		}
 		t.Apply(change.Rows)
 	}
+	if t.Version == stored.Version { // a rank 0 that starts from this table must not use an id again
+		t.Last = max(t.Last, stored.Last)
+	}
 	return stored, followed, nil
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"os"
 
+	"strconv"
+
 	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
@@ -191,5 +193,16 @@ func OuterTree(dir string) (string, error) {
 	return row.Path, err
 }
 
-// OfDirectory returns the directory's own quota and usage.
-func OfDirectory(dir string) (Row, error) { return readDir(dir+"/", 0) }
+// OfDirectory returns the directory's own quota.
+func OfDirectory(dir string) (limit wire.QuotaAmount, _ error) {
+	for name, part := range map[string]*uint64{wire.QuotaBytesXattr: &limit.Bytes, wire.QuotaFilesXattr: &limit.Files} {
+		text, err := getxattr(dir+"/", name)
+		if err == nil {
+			*part, err = strconv.ParseUint(string(text), 10, 64)
+		}
+		if err != nil && !errors.Is(err, unix.ENODATA) {
+			return limit, err
+		}
+	}
+	return limit, nil
+}
