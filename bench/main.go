@@ -18,16 +18,13 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/delaylink"
 	"github.com/capstan-fs/capstan/bench/internal/erasure"
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
-	"github.com/capstan-fs/capstan/bench/internal/killosd"
 	"github.com/capstan-fs/capstan/bench/internal/latency"
 	"github.com/capstan-fs/capstan/bench/internal/locks"
 	"github.com/capstan-fs/capstan/bench/internal/mounts"
 	"github.com/capstan-fs/capstan/bench/internal/osds"
-	"github.com/capstan-fs/capstan/bench/internal/quotas"
 	"github.com/capstan-fs/capstan/bench/internal/ranks"
 	"github.com/capstan-fs/capstan/bench/internal/ranksim"
 	"github.com/capstan-fs/capstan/bench/internal/rig"
-	"github.com/capstan-fs/capstan/bench/internal/serial"
 	"github.com/capstan-fs/capstan/bench/internal/snapshots"
 )
 
@@ -41,21 +38,13 @@ var commands = []command{
 	{"latency", "everyday programs and streams, with a delay between clients and servers", latency.Compare},
 	{"warm", "warm stat, open and read, beside go-fuse's loopback", mounts.Warm},
 	{"mountmem", "the memory of idle mounts", mounts.Memory},
-	{"serial", "the share of a mount's CPU time in one lock or goroutine", serial.Run},
-	{"purge", "capstan purge beside find -delete", mounts.Purge},
 	{"snapshots", "what snapshots, diffs and clones cost, and rm -r beside CephFS", snapshots.Run},
-	{"quotas", "creates and reports with usage counted for 10 000 users", quotas.Run},
 	{"locks", "file locks over 1, 2 and 4 mounts, beside CephFS", locks.Compare},
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
-	{"watch", "what a dashboard and capstan top cost a rank", clients.Watch},
 	{"ranks", "creates and stats on 1, 2 and 4 ranks", ranks.Rates},
-	{"freeze", "pauses while a directory moves to another rank", ranks.Freeze},
-	{"crowd", "pauses while a busy directory is spread over three ranks", ranks.Crowd},
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
 	{"osds", "object I/O beside a local file and rados bench", osds.Run},
-	{"osdlock", "how long a read holds an OSD's lock, beside a revision", osds.Lock},
 	{"erasure", "space, speed and latency of a 4+2 pool, beside replicas and Ceph's", erasure.Run},
-	{"killosd", "pause, lost writes and recovery after kill -9 of an OSD", killosd.Run},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},
 	{"creates", "one row of clients, on a cluster that you provide", clients.Creates},

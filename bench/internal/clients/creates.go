@@ -37,7 +37,6 @@ func Creates() {
 	clients := rig.Count("clients", 50, "sessions")
 	shared := flag.Bool("shared", false, "create in one directory, not in one for each session")
 	creates := flag.Int("creates", 40000, "creates of all sessions together")
-	read := flag.Bool("read", false, "instead, read a cached file in each session twice a second, until killed")
 	rig.Parse()
 	debug.SetGCPercent(400) // the clients share the CPUs with the MDS
 	cfg, err := conf.Load(*path)
@@ -80,9 +79,6 @@ func Creates() {
 	})
 	each(-1, func(s *session) error { return s.create(1) }) // revokes what the lookups granted
 
-	if *read {
-		each(-1, (*session).keepReading)
-	}
 	share := max(1, *creates / *clients)
 	user0, system0, err := rig.ProcessCPU(*mds)
 	rig.Must(err)
@@ -113,19 +109,6 @@ func (s *session) create(n int) error {
 		s.Release(f)
 	}
 	return nil
-}
-
-// keepReading gives a session something to report to `capstan top`, and the MDS nothing else to do.
-func (s *session) keepReading() error {
-	k := &client.Caller{}
-	_, f, err := s.Create(k, s.dir, fmt.Sprint("read", s.id), 0o644, 0, syscall.O_RDWR|syscall.O_CREAT)
-	if err == nil {
-		_, err = s.Write(k, f, []byte("x"), 0, client.WriteFlags{})
-	}
-	for ; err == nil; time.Sleep(500 * time.Millisecond) {
-		_, err = s.Read(k, f, 1, 1) // at the end of the file, which needs no OSD
-	}
-	return err
 }
 
 // Table runs Creates on a new cluster for each row.

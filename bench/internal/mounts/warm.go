@@ -1,4 +1,4 @@
-// Package mounts measures single mounts: warm operations, idle memory and deletion.
+// Package mounts measures single mounts: warm operations and idle memory.
 package mounts
 
 import (

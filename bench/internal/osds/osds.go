@@ -53,11 +53,11 @@ type target interface {
 	cpu() time.Duration
 }
 
-// measure prints the table of the pools r1 and r3.
-func measure(confFile string, d disks) {
+// measure prints the table of the pools r1 and r3, and of local files in dir.
+func measure(confFile, dir string) {
 	var targets []target
 	if !*alone {
-		targets = append(targets, newRaw(d.raw), newCopies(d.copies))
+		targets = append(targets, newRaw(dir), newCopies([]string{dir, dir, dir}))
 	}
 	c := dial(confFile)
 	defer c.close()

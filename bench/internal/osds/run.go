@@ -3,7 +3,6 @@ package osds
 import (
 	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -22,37 +21,21 @@ func Run() {
 	alone = flag.Bool("alone", false, "pools without the local file, for a profile of them")
 	asJSON = flag.Bool("json", false, "as JSON")
 	rest := flag.Duration("rest", 0, "time that Capstan's OSDs rest before; in 45s they make room ready")
-	each := flag.String("disks", "", "give each OSD and the local file an emulated disk of `IOPS,MB/s` (10 GiB of memory)")
-	shared := flag.String("one-disk", "", "let them share one such disk of `IOPS,MB/s`")
 	w := rig.Setup()
 	if *total < 4 || *span <= 0 {
 		rig.Failf("-mib must be at least 4, and -span positive")
 	}
 	cpuacct = rig.CountCPU()
 	w.Beside(*peers, func() {
-		d := newDisks(w.Dir, *each, *shared)
-		c := up(w, d)
+		c := w.Up("--osd-size", "8GiB")
 		c.Run("pool", "create", "r1", "size=1", "min_size=1", "pg_num=16")
 		c.Run("pool", "create", "r3", "size=3", "pg_num=16")
 		time.Sleep(*rest)
-		measure(c.Conf, d)
+		measure(c.Conf, w.Dir)
 	}, func(p rig.Peer) {
-		if d := newDisks(w.Dir, *each, *shared); d.osds != "" {
-			rig.Must(os.Setenv("CEPH_ARGS", "--osd_data="+d.osds+"/$id"))
-		}
 		p.Up()
 		measureCeph(p.Dir + "/ceph.conf")
 	})
-}
-
-// up starts a cluster, and moves its OSDs to the emulated disks if there are any.
-func up(w rig.Workspace, d disks) rig.Cluster {
-	if d.osds == "" {
-		return w.Up("--osd-size", "8GiB")
-	}
-	c := w.Up("--osd-size", "6GiB")
-	c.MoveOSDs(d.osds, 3)
-	return c
 }
 
 func measureCeph(conf string) {

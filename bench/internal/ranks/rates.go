@@ -1,12 +1,11 @@
 // Package ranks measures real clusters with several ranks. Where all ranks share two cores there is
-// nothing to win, so only ratios and pauses mean something.
+// nothing to win, so only ratios mean something.
 package ranks
 
 import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"sync"
 	"time"
@@ -89,13 +88,3 @@ func pin(dir string, rank int) error {
 
 // awaitPin is pin for a rank that may still be starting.
 func awaitPin(dir string, rank int) { rig.Await(time.Minute, func() error { return pin(dir, rank) }) }
-
-// printFreezes prints how long subtrees were frozen according to the ranks' logs.
-func printFreezes(c rig.Cluster) {
-	message := regexp.MustCompile(`"message":"(.*was frozen for.*)"}`)
-	for _, log := range rig.Get(filepath.Glob(c.Dir + "/log/mds.*.log")) {
-		for _, match := range message.FindAllStringSubmatch(rig.Read(log), -1) {
-			fmt.Println(match[1])
-		}
-	}
-}
