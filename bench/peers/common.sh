@@ -38,18 +38,15 @@ start() { # start NAME COMMAND...: runs a daemon and records its pid
 
 ended() { ! grep -qsF "$dir" "/proc/$1/cmdline"; } # also true if the pid was reused
 
-unmount_clients() {
-	local name
-	for name in mnt-a mnt-b; do
-		grep -qF " $dir/$name " /proc/mounts || continue
-		umount "$dir/$name" || umount -fl "$dir/$name"
-		await 30 ended "$(cat "$dir/pids/$name")" || return
-	done
+unmount_client() { # unmount_client NAME SECONDS: fails if its process takes longer to end
+	grep -qF " $dir/$1 " /proc/mounts || return 0
+	umount "$dir/$1" || umount -fl "$dir/$1"
+	await "$2" ended "$(cat "$dir/pids/$1")"
 }
 
 remount() {
 	local name
-	unmount_clients
+	for name in mnt-a mnt-b; do unmount_client $name 30; done
 	for name in mnt-a mnt-b; do mount_client "$dir/$name"; done
 	for name in mnt-a mnt-b; do await 60 mountpoint -q "$dir/$name"; done
 }
@@ -57,9 +54,11 @@ remount() {
 clean_up() { :; } # a peer's own part of down
 
 down() {
-	local file pid status=0
+	local name file pid status=0
 	[ -d "$dir/pids" ] || die "no cluster in $dir"
-	unmount_clients || status=1
+	for name in mnt-a mnt-b; do # ceph-fuse can outlive its mount for long
+		unmount_client $name 3 || echo "$peer: killing the process of $name" >&2
+	done
 	shopt -s nullglob
 	for file in "$dir"/pids/*; do # the data is deleted next, so nothing needs a clean stop
 		pid=$(cat "$file")
