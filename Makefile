@@ -188,6 +188,10 @@ check: lint compat ## those two, vet, format, import rules, the test table, gene
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./wire ./msgr ./journal ./osd/... ./mds ./locker
 
+.PHONY: figures
+figures: ## measure the published figures and rewrite their tables and chart; needs an idle machine; FLAGS=-tiny to try it
+	$(GO) run ./bench figures $(FLAGS)
+
 .PHONY: compare
 compare: ## fsbench beside other file systems or revisions: PEERS="capstan ceph moosefs HEAD~1" ROUNDS N BIG CAP ONLY OUT; see go run ./bench compare -help. RTT=1ms runs bench latency instead
 	$(GO) run ./bench $(if $(RTT),latency -rtt "$(RTT)",compare) $${PEERS:+-peers "$$PEERS"} $${ROUNDS:+-rounds "$$ROUNDS"} $${OUT:+-out "$$OUT"} \

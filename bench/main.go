@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/clients"
 	"github.com/capstan-fs/capstan/bench/internal/delaylink"
 	"github.com/capstan-fs/capstan/bench/internal/erasure"
+	"github.com/capstan-fs/capstan/bench/internal/figures"
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
 	"github.com/capstan-fs/capstan/bench/internal/latency"
 	"github.com/capstan-fs/capstan/bench/internal/locks"
@@ -34,6 +35,7 @@ type command struct {
 }
 
 var commands = []command{
+	{"figures", "what the manual publishes; rewrites its tables and chart", figures.Run},
 	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
 	{"latency", "everyday programs and streams, with a delay between clients and servers", latency.Compare},
 	{"warm", "warm stat, open and read, beside go-fuse's loopback", mounts.Warm},

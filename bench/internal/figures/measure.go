@@ -1,0 +1,154 @@
+package figures
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/bench/internal/fsbench"
+	"github.com/capstan-fs/capstan/bench/internal/rig"
+)
+
+// peer is a name that bench compare knows.
+type peer struct {
+	name           string
+	title          string
+	versionCommand []string // nil for the working tree
+}
+
+func (p peer) isRival() bool { return p.versionCommand != nil }
+
+var peers = []peer{
+	{"capstan", "Capstan", nil},
+	{"capstan-tls", "Capstan, TLS", nil},
+	{"moosefs", "MooseFS", []string{"mfsmaster", "-v"}},
+	{"ceph", "CephFS", []string{"ceph-mds", "--version"}},
+}
+
+// measure runs the comparison and then the faults, so that neither disturbs the other.
+func measure(size sizes, out string) results {
+	r := results{Date: time.Now().UTC().Format(time.DateOnly), Machine: thisMachine(), Sizes: size}
+	var installed []peer
+	for _, p := range peers {
+		if err := p.check(); err != nil {
+			fmt.Fprintf(os.Stderr, "leaving out %s: %v\n", p.title, err)
+			r.Missing = append(r.Missing, p.title)
+			continue
+		}
+		installed = append(installed, p)
+	}
+	r.Peers = compare(installed, size, out)
+	r.Pauses = rig.Get(parsePauses(faultTimes(size.Trials)))
+	return r
+}
+
+func (p peer) check() error {
+	if !p.isRival() {
+		return nil
+	}
+	_, err := rig.Try(rig.Source()+"/bench/peers/"+p.name+".sh", "check")
+	return err
+}
+
+// compare runs bench compare as a child, because that command moves into a network namespace.
+func compare(installed []peer, size sizes, out string) (all []peerResults) {
+	lineup := rig.Lineup{Out: out}
+	for _, p := range installed {
+		lineup.Names = append(lineup.Names, p.name)
+	}
+	var only []string
+	for _, w := range workloads {
+		only = append(only, w.name)
+	}
+	runAloud(rig.Self, "compare", "-out", out, "-peers", strings.Join(lineup.Names, " "), "-only", strings.Join(only, ","),
+		fmt.Sprint("-rounds=", size.Rounds), fmt.Sprint("-n=", size.Files), fmt.Sprint("-big=", size.BigMiB),
+		fmt.Sprintf("-cap=%gs", size.LimitSeconds))
+	for i, p := range installed {
+		command := p.versionCommand
+		if !p.isRival() {
+			command = []string{lineup.File(i, ".bin"), "version"}
+		}
+		summaries := rig.Get(fsbench.Summarize(lineup.File(i, ".json")))
+		for name, s := range summaries {
+			if s.Fault != "" && !p.isRival() {
+				rig.Failf("%s, %s: %s", p.title, name, s.Fault)
+			}
+		}
+		all = append(all, peerResults{
+			Title:     p.title,
+			Version:   find(`(\d+\.\d+\.\d+)`, rig.Run(command...)),
+			Rival:     p.isRival(),
+			Workloads: summaries,
+		})
+	}
+	return all
+}
+
+// faultClusters run at once. They mostly wait for timeouts.
+const faultClusters = 3
+
+func faultTimes(trials int) string {
+	var ids []string
+	for _, f := range faults {
+		ids = append(ids, f.id)
+	}
+	return runAloud("make", "-C", rig.Source(), "fault-times", "ROWS="+strings.Join(ids, " "),
+		fmt.Sprint("N=", trials), fmt.Sprint("JOBS=", faultClusters))
+}
+
+var pauseRow = regexp.MustCompile(`(?m)^\| (\w+) \| [^|]+ \| ([\d.]+) s \| ([\d.]+) s \|`)
+
+// parsePauses reads the table of make fault-times, which must have every published fault.
+func parsePauses(output string) (map[string]pause, error) {
+	pauses := map[string]pause{}
+	for _, cells := range pauseRow.FindAllStringSubmatch(output, -1) {
+		median, err := strconv.ParseFloat(cells[2], 64)
+		if err != nil {
+			return nil, fmt.Errorf("median of fault %s: %w", cells[1], err)
+		}
+		worst, err := strconv.ParseFloat(cells[3], 64)
+		if err != nil {
+			return nil, fmt.Errorf("worst pause of fault %s: %w", cells[1], err)
+		}
+		pauses[cells[1]] = pause{median, worst}
+	}
+	for _, f := range faults {
+		if _, found := pauses[f.id]; !found {
+			return nil, fmt.Errorf("make fault-times printed no pause for row %s", f.id)
+		}
+	}
+	return pauses, nil
+}
+
+// runAloud shows a command's output while it runs, and also returns it.
+func runAloud(args ...string) string {
+	var output bytes.Buffer
+	cmd := rig.Command(args...)
+	cmd.Stdout = io.MultiWriter(&output, os.Stdout)
+	wait := rig.Start(cmd)
+	rig.Must(wait())
+	return output.String()
+}
+
+func thisMachine() machine {
+	return machine{
+		Processor: find(`Model name: *(.+)`, rig.Run("env", "LC_ALL=C", "lscpu")),
+		Cores:     runtime.NumCPU(),
+		Kernel:    find(`^(\d+\.\d+)`, rig.Read("/proc/sys/kernel/osrelease")),
+	}
+}
+
+// find returns the first group of the pattern's first match.
+func find(pattern, text string) string {
+	match := regexp.MustCompile(pattern).FindStringSubmatch(text)
+	if match == nil {
+		rig.Failf("nothing matches %s in %q", pattern, text)
+	}
+	return match[1]
+}

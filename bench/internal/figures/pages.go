@@ -1,0 +1,61 @@
+package figures
+
+import (
+	"fmt"
+	"strings"
+)
+
+const chartFile = "docs/performance.svg"
+
+// section is the generated text between the lines <!-- figures: NAME --> and <!-- end --> of a page.
+type section struct {
+	page  string
+	name  string
+	write func(results) string
+}
+
+var sections = []section{
+	{"README.md", "headline", headline},
+	{"docs/guides/failures.md", "pauses", pauseTable},
+	{"docs/performance.md", "conditions", conditions},
+	{"docs/performance.md", "rates", func(r results) string { return comparison(r, workloads, rate) }},
+	{"docs/performance.md", "cpu", func(r results) string { return comparison(r, workloads, cpuMicros) }},
+	{"docs/performance.md", "tails", func(r results) string {
+		return comparison(r, workloadsWhere(func(w workload) bool { return w.tail }), p99Millis)
+	}},
+}
+
+// replace returns the page with a new body in the section.
+func (s section) replace(page, body string) (string, error) {
+	const end = "<!-- end -->\n"
+	begin := "<!-- figures: " + s.name + " -->\n"
+	if n := strings.Count(page, begin); n != 1 {
+		return "", fmt.Errorf("%s: found %q %d times, want once", s.page, begin, n)
+	}
+	before, rest, _ := strings.Cut(page, begin)
+	old, after, closed := strings.Cut(rest, end)
+	if !closed || strings.Contains(old, "<!-- figures:") {
+		return "", fmt.Errorf("%s: section %s lacks %q", s.page, s.name, end)
+	}
+	// Without the blank lines, some renderers take the table and the comments for one block.
+	return before + begin + "\n" + body + "\n" + end + after, nil
+}
+
+// rewrite returns the new text of every file, given the present text of the sections' pages.
+func rewrite(r results, pages map[string]string) (map[string]string, error) {
+	files := map[string]string{
+		chartFile: chart(r, workloadsWhere(func(w workload) bool { return w.charted })),
+	}
+	for _, s := range sections {
+		text, begun := files[s.page]
+		if !begun {
+			text = pages[s.page]
+		}
+		text, err := s.replace(text, s.write(r))
+		if err != nil {
+			return nil, err
+		}
+		files[s.page] = text
+	}
+	return files, nil
+}
