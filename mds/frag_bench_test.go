@@ -10,7 +10,7 @@ import (
 )
 
 // One directory of many names, in one piece and divided: what a create costs the core, journal and longest step
-// included, and what it takes to look one name up when nothing is cached (docs/performance.md).
+// included, and what it takes to look one name up when nothing is cached.
 //
 //	go test -run - -bench LargeDirectory -benchtime 1x ./mds
 func BenchmarkLargeDirectory(b *testing.B) {

@@ -13,7 +13,7 @@ import (
 )
 
 // headerDirs are the trees that TestHeadersUseTheirStatements checks.
-var headerDirs = []string{"client", "osd"}
+var headerDirs = []string{"."}
 
 // A statement in a header, as in `if mu.Unlock(); done {`, hides a side effect behind a condition.
 func TestHeadersUseTheirStatements(t *testing.T) {

@@ -51,7 +51,8 @@ func (b *bench) readFiles(dir string) {
 	inParallel(b.streams, func(file int) {
 		f, got := rig.Get(os.Open(fmt.Sprint(dir+oldFiles, file))), make([]byte, mib)
 		for i := range b.streamMiB {
-			if rig.Get(io.ReadFull(f, got)); !bytes.Equal(got, b.piece(file, i)) {
+			rig.Get(io.ReadFull(f, got))
+			if !bytes.Equal(got, b.piece(file, i)) {
 				rig.Failf("%s has wrong bytes in MiB %d", f.Name(), i)
 			}
 		}

@@ -41,7 +41,8 @@ func (c checkpoint) run(b *bench) (res result, err error) {
 	var files [2][2]string // by writer and mount
 	var fds, written [2]int
 	for mount := range files {
-		if files[mount] = files[0]; mount == 0 || !c.shared {
+		files[mount] = files[0]
+		if mount == 0 || !c.shared {
 			if files[mount], err = b.share(fmt.Sprint("checkpoint", c, mount), touch); err != nil {
 				return res, err
 			}

@@ -66,7 +66,8 @@ func unwind(depth int) (err error) {
 func exit(cause error) {
 	mu.Lock()
 	report := func(err error) {
-		if failed = failed || err != nil; err != nil && err != errSignal {
+		failed = failed || err != nil
+		if err != nil && err != errSignal {
 			fmt.Fprintf(os.Stderr, "bench %s: %v\n", flag.CommandLine.Name(), err)
 		}
 	}

@@ -96,7 +96,8 @@ func (b bench) fill(name string, size int64) (dir string) {
 }
 
 func (b bench) sync() {
-	if rig.Run("sync", b.dir); b.Capstan != "" {
+	rig.Run("sync", b.dir)
+	if b.Capstan != "" {
 		rig.Run(b.Capstan, "sync", b.dir)
 	}
 }
@@ -181,7 +182,8 @@ func (b bench) overwrite() {
 		dir := rig.Get(os.MkdirTemp(b.dir, ""))
 		f, data := rig.Get(os.Create(dir+"/f")), bytes.Repeat([]byte("x"), size)
 		rig.Get(f.Write(data))
-		if rig.Must(f.Sync()); snapshot {
+		rig.Must(f.Sync())
+		if snapshot {
 			snap = take(dir, round)
 		}
 		time.Sleep(time.Second)
@@ -232,7 +234,8 @@ func (b bench) trim() {
 	begins := time.Now().Add(30 * time.Second) // twice session_validity
 	time.Sleep(15 * time.Second)               // until the directories are stored
 	before, during := writeUntil(begins), writeUntil(begins.Add(time.Hour))
-	if rig.Must(f.Close()); len(during) == 0 {
+	rig.Must(f.Close())
+	if len(during) == 0 {
 		rig.Failf("trimming ended too soon to measure: use more -files")
 	}
 	fmt.Printf("trimming %.0f files a second: durable write, median and p99: %v and %v during it, %v and %v before\n",
@@ -246,7 +249,8 @@ func (b bench) many() {
 	for snapshots, dir := range dirs {
 		rig.Must(os.Mkdir(dir, 0o755))
 		for n := range 1000 {
-			if rig.Must(os.WriteFile(dir+"/old", data, 0o644)); snapshots {
+			rig.Must(os.WriteFile(dir+"/old", data, 0o644))
+			if snapshots {
 				take(dir, n)
 			}
 		}

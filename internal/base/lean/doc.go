@@ -7,7 +7,7 @@
 // and loses it again when it is not. A thread in a system call does not need a processor.
 //
 // Measured on 4 KiB writes through a mount: a sixth of all CPU per operation, and shorter
-// latency (docs/performance.md).
+// latency.
 //
 // The settings of the environment (GOMAXPROCS, GOGC) win. Only mains call this: it changes the
 // whole process.
