@@ -247,6 +247,21 @@ func TestRenamesAndLinksCopyNoData(t *testing.T) {
 	treetest.Same(t, m.Source, m.Target)
 }
 
+func TestANameThatIsMovedInFromOutsideJoinsItsLinks(t *testing.T) {
+	m := newMirror(t, files{"calm/other": ""})
+	outside := newTree(t, files{"file": "data"}) + "/file"
+	treetest.Must(t, os.Link(outside, m.Source+"/calm/link"))
+	mustRound(t, m)
+	treetest.Must(t, os.Rename(outside, m.Source+"/new"))
+	mustRound(t, m)
+	link, linkErr := os.Stat(m.Target + "/calm/link")
+	moved, movedErr := os.Stat(m.Target + "/new")
+	treetest.Must(t, linkErr, movedErr)
+	if !os.SameFile(link, moved) {
+		t.Error("the target has two files")
+	}
+}
+
 func TestMirrorReplacesLargeXattrs(t *testing.T) {
 	m := newMirror(t, files{"file": ""})
 	for _, prefix := range []string{"user.z", "user.a"} {

@@ -196,6 +196,7 @@ func (r *run) skips(xattr string) bool {
 type copier struct {
 	*run
 	hardLinks hardLinks
+	newNames  newNames
 	limits    limits
 	pair      snapdiff.Pair // of an update
 	moves     moves
@@ -217,6 +218,9 @@ func (c *copier) copyTree() (err error) {
 			c.retry = failed
 		}
 		err = c.walkOnce(only)
+		if err == nil && c.Update != nil && c.pass == 1 {
+			err = c.findOtherNames(failed)
+		}
 		if failed.IsEmpty() {
 			break
 		}

@@ -59,7 +59,8 @@ func (f *file) handle() (err error) {
 	case f.untouched(f.dir, f.was, f.src):
 		return nil
 	case f.Update != nil && f.pass == 1 && f.src.Nlink > 1 && !f.follows(f.was, f.src):
-		// A new link changes the file, so this pass meets any name that the destination has for it.
+		// A new link changes the file, so this pass usually meets a name that the destination has for it.
+		f.newNames.add(f.src)
 		f.retry.Add(f.dir.path(f.name), true)
 		return nil
 	}
