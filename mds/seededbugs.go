@@ -22,6 +22,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -262,6 +263,7 @@ func (r *Rank) seedSnapshotBugs() {
 	switch deliver := r.store.Deliver; {
 	case has(FaultSnapTableUnread) && r.cfg.Rank != 0:
 		r.snaps.load = func(next func()) { next() }
+		r.snaps.adopt = func(*snaptable.Table) {}
 	case has(FaultSnapPurged):
 		r.store.Deliver = func(op objio.Op) {
 			if op.Ops[0].Kind == wire.ObjRemove {

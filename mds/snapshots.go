@@ -24,6 +24,7 @@ type snapshots struct {
 	ahead *cut.WriteAhead
 	admin *snapadmin.Manager // nil except at rank 0
 	load  func(next func())
+	adopt func(*snaptable.Table) // takes a standby's copy
 }
 
 func (r *Rank) initSnapshots() {
@@ -33,6 +34,7 @@ func (r *Rank) initSnapshots() {
 		Peers: r.peers, Ancestors: &r.replicas.Ancestors, Stats: r.stats, Exporting: r.migrator.Frozen, Coordinating: r.txns.Coordinating}
 	p.Visitor = &snapvisit.Visitor{Locator: r.locator, Log: &r.log, Ancestors: p.Ancestors, Stats: r.stats, Quotas: r.quotas}
 	r.snaps = snapshots{cover: c, cut: p, ahead: &cut.WriteAhead{Env: &r.env, Cache: r.cache, Log: &r.log}}
+	r.snaps.adopt = table.Adopt
 	r.snaps.load = func(next func()) {
 		p.ReadTable(func() {
 			c.Replaying()

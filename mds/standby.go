@@ -37,4 +37,4 @@ func (s *Standby) Promote(cfg Config) *Rank { return newRank(cfg, s.follower.Han
 
 // UseSnapshotTable gives a new rank the table that its daemon has followed as a standby. It must come before
 // the first event.
-func (r *Rank) UseSnapshotTable(t *snaptable.Table) { r.snaps.cover.Table.Adopt(t) }
+func (r *Rank) UseSnapshotTable(t *snaptable.Table) { r.snaps.adopt(t) }
