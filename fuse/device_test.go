@@ -178,13 +178,13 @@ func TestARequestIsGivenUpWhenTheConnectionEnds(t *testing.T) {
 	k, ended, _ := startDevice(t, fs)
 	real := &fileSystem{dev: fs.dev, places: newPlaces(wire.RootIno)}
 	h := &fuse.InHeader{Unique: 4, Caller: fuse.Caller{Pid: uint32(os.Getpid())}}
-	c := real.caller(h)
+	c := real.callerOf(h)
 	if c.Killed(c.PID) {
 		t.Error("it lives, and counts as killed")
 	}
 	k.file.Close()
 	<-ended
-	c = real.caller(h)
+	c = real.callerOf(h)
 	<-c.Cancel
 	if !c.Killed(c.PID) {
 		t.Error("it is waited for")
