@@ -60,7 +60,7 @@ func (d *csiDriver) start() {
 		must(d.t, errors.Join(cmd.Process.Kill(), conn.Close()))
 		_ = cmd.Wait() // reports the signal
 	}
-	within(d.t, 60, "the driver answers", func() bool { return exec.Command(harness.Binary(d.t), "csi", "probe", d.endpoint).Run() == nil })
+	within(d.t, 60, "the driver answers", func() bool { return exec.Command(harness.Binary(d.t), "kube", "probe", d.endpoint).Run() == nil })
 	d.ControllerClient, d.NodeClient = spec.NewControllerClient(conn), spec.NewNodeClient(conn)
 	must(d.t, csiErr(d.NodeGetInfo(d.t.Context(), &spec.NodeGetInfoRequest{})))
 }

@@ -55,7 +55,7 @@ func TestSnapDiffRestoreAndClone(t *testing.T) {
 	wantListing(t, m+"/clone", before)
 	refuses(t, c, []string{"exists"}, "snap", "clone", first, m+"/clone")
 	refuses(t, c, []string{"Capstan mount"}, "snap", "clone", first, t.TempDir()+"/clone")
-	refuses(t, c, []string{"not in a snapshot"}, "snap", "diff", first, dir)
+	refuses(t, c, []string{"not in a snapshot"}, "snap", "diff", dir, dir)
 	refuses(t, c, []string{"not in a snapshot"}, "snap", "restore", dir)
 	refuses(t, c, []string{"same directory"}, "snap", "diff", first, takeSnapshot(t, m+"/clone", "s"))
 

@@ -53,8 +53,8 @@ func (d *Daemon) SetReplicationNetwork(subnets []netip.Prefix) {
 	}
 }
 
-// keepReplNet listens on this host's address in the subnets whenever it has one, and watches the routes.
-func (d *Daemon) keepReplNet() {
+// watchReplNet listens on this host's address in the subnets whenever it has one, and watches the routes.
+func (d *Daemon) watchReplNet() {
 	var l replListener
 	defer l.close()
 	var checkedAt time.Time

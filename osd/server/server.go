@@ -167,7 +167,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	go d.arrivals()
 	go d.ticks()
 	go d.boots()
-	d.wg.Go(d.keepReplNet)
+	d.wg.Go(d.watchReplNet)
 	if err = d.boot(ctx); err != nil {
 		return nil, err
 	}
