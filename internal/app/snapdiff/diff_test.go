@@ -196,7 +196,6 @@ func TestOnlySnapshotsOfOneDirectoryAreCompared(t *testing.T) {
 	live, other := clustertest.Dir(t), clustertest.Dir(t)
 	snapshot := clustertest.Snapshot(t, live, "s")
 	for to, want := range map[string]string{
-		live:                                "is not in a snapshot",
 		t.TempDir():                         "is not in a snapshot",
 		live + "/.snap/missing":             "no such file",
 		clustertest.Snapshot(t, other, "s"): "not of the same directory",
@@ -213,4 +212,15 @@ func TestCancelledDiffFails(t *testing.T) {
 	if _, err := paths(ctx, before, after, Options{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
+}
+
+func TestASnapshotIsComparedWithTheLiveTree(t *testing.T) {
+	live := clustertest.Dir(t)
+	treetest.Must(t, os.MkdirAll(live+"/a/b", 0o755), os.Mkdir(live+"/c", 0o755),
+		os.WriteFile(live+"/a/b/file", []byte("old"), 0o644), os.Link(live+"/a/b/file", live+"/c/link"))
+	snapshot := clustertest.Snapshot(t, live, "s")
+	expectDiff(t, snapshot, live, Options{})
+
+	treetest.Must(t, os.WriteFile(live+"/c/link", []byte("new"), 0o644))
+	expectDiff(t, snapshot, live, Options{}, "modified a/b/file", "modified c/link")
 }
