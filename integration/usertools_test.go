@@ -21,11 +21,11 @@ func TestDuAndFindAgreeWithTheSystems(t *testing.T) {
 	u.does(searchedTree)
 	must(t, setPin(u.home+"/a/y", "1"))
 	sh(t, u.home, `mkdir theirs; echo x >theirs/f; chown -R 2002 theirs; chown 2002 b/x/1`)
-	u.does(`capstan sync .; sleep 3; echo more >>a/y/deep/big; mv b/x/2 b/x/two; capstan sync .`)
-	// Both get the same cut-off, however slow the machine is.
-	const within = `--changed-within $(($(date +%s) - $(stat -c %Z theirs/f) - 1))s`
+	u.does(`capstan sync .; sleep 7; echo more >>a/y/deep/big; mv b/x/2 b/x/two; capstan sync .`)
+	// Both cut-offs lie in that pause, however long ago it was.
+	const within = `--changed-within $(($(date +%s) - $(stat -c %Z b/x/1) - 2))s`
 	for _, c := range [][2]string{
-		{within + " --type f,l,p", "-type f,l,p -newerct @$(($(stat -c %Z theirs/f) + 1))"},
+		{within + " --type f,l,p", "-type f,l,p -newerct @$(($(stat -c %Z b/x/1) + 2))"},
 		{"--min-size 3000", "-type f -size +2999c"},
 		{"--min-size 100K --name '*.log'", "-type f -size +100k -name '*.log'"},
 		{"--user 2002", "-uid 2002"},
