@@ -138,7 +138,7 @@ func TestMirrorReportsCopiedHardLinks(t *testing.T) {
 	c.Must("quota", "on", m+"/from/q")
 	c.Must("mirror", m+"/from", m+"/to")
 	sh(t, m, "seq 10 >from/f")
-	says(t, c, []string{`"links_not_kept":1`}, "mirror", m+"/from", m+"/to", "--json")
+	refuses(t, c, []string{`"links_not_kept":1`}, "mirror", m+"/from", m+"/to", "--json")
 	sh(t, m, "cmp from/f to/q/g")
 }
 

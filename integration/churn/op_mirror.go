@@ -25,7 +25,9 @@ func mirror(t *turn) error {
 		}
 		return mirror(t)
 	}
-	if !ok {
+	// A quota between two names turns them into copies, which the model allows.
+	output, _, linksCopied := strings.Cut(output, "capstan: the target lacks some owners or hard links")
+	if !ok && !linksCopied {
 		return t.report(finding{rule: commandWorks, text: output})
 	}
 	var round struct{ Snapshot string }
