@@ -279,7 +279,11 @@ func (w *World) onChange(old, now *clustermap.OSDMap) {
 	}
 	for _, pg := range now.PGIDs() {
 		c := now.PGs[pg]
-		first := now.Wanted(pg)[0]
+		wanted := now.Wanted(pg)
+		if len(wanted) == 0 { // CRUSH gives up if all OSDs have a small reweight
+			continue
+		}
+		first := wanted[0]
 		mb := clustermap.Member{ID: first, UUID: now.OSDs[first].UUID}
 		if c.Primary != wire.NoOSD && c.Primary != first && !c.Has(mb) && now.OSDs[first].Up && !old.OSDs[first].Up && w.dice(w.cutAtBoot) {
 			p := w.nodes[c.Primary]
