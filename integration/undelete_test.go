@@ -104,6 +104,12 @@ func TestUndeleteSaysWhatItCannotRestore(t *testing.T) {
 	u.does(`cmp d/large ../.snap/first/u/d/large`)
 	says(t, u.c, []string{"1 restored"}, "undelete", u.home)
 	shellIn(t, u.home, "", `test "$(stat -c '%u %a' d/private)" = "0 600"`)
+
+	u.does(`rm d/small; mkdir d/small`)
+	u.fails("an entry of another type has taken its place", "capstan undelete d")
+	u.snapshot("second")
+	sh(t, u.home, `mv d ../elsewhere`)
+	u.fails("it was moved out of this directory", "capstan undelete .")
 }
 
 func TestAUserFindsComparesAndRestoresEarlierVersions(t *testing.T) {

@@ -155,6 +155,9 @@ func (r *run) fillDirectory(past, live *node, path string) error {
 			}
 			return len(wanted) > 0
 		})
+		for _, oldPath := range wanted {
+			r.check(oldPath, errors.New("it was moved out of this directory, and may have lost entries: compare with `capstan snap diff`"))
+		}
 	}
 	return r.ctx.Err()
 }
@@ -253,8 +256,8 @@ func (r *run) fill(past, live *node, into *target, depth int) {
 				r.check(filepath.Join(into.path, e.Name), err)
 			case e.Kind == unix.S_IFDIR && st.Mode&unix.S_IFMT == unix.S_IFDIR:
 				r.fillSubdirectory(past, live, into, e.Name, depth+1)
-			case e.Kind == unix.S_IFDIR:
-				r.check(filepath.Join(into.path, e.Name), errors.New("a file has taken this directory's place: name it in another run, with --to"))
+			case e.Kind == unix.S_IFDIR || st.Mode&unix.S_IFMT == unix.S_IFDIR:
+				r.check(filepath.Join(into.path, e.Name), errors.New("an entry of another type has taken its place: name it in another run, with --to"))
 			}
 		}
 		r.restore(past, into, missing)

@@ -131,8 +131,10 @@ func (r *run) restoreOne(p *place, s snapshot, past *node) error {
 		}
 		defer to.dir.Close()
 		names, into = []string{filepath.Base(p.path)}, to
-	} else if renamed, err := wasRenamed(past); renamed || err != nil {
-		return errors.Join(err, fmt.Errorf("%q was renamed or moved, not deleted: add --to DIR for a copy of %q", p.path, s.path()))
+	} else if renamed, err := wasRenamed(past); err != nil {
+		return nofollow.Wrap(s.path(), err)
+	} else if renamed {
+		return fmt.Errorf("%q was renamed or moved, not deleted: add --to DIR for a copy of %q", p.path, s.path())
 	}
 	if _, err := into.dir.StatEntry(names[0]); err == nil {
 		return fmt.Errorf("%q exists, and nothing is replaced: choose another directory with --to", filepath.Join(into.path, names[0]))
