@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/syncwrite"
 )
 
 // File is an open file.
@@ -33,6 +35,18 @@ type FS interface {
 	SyncDir() error
 }
 
+// DurableFile is open for writes that are on stable storage when they return. They go past the page
+// cache, one at a time: bytes, memory and place in multiples of the device's blocks.
+type DurableFile interface {
+	WriteAt(p []byte, off int64) (int, error)
+	Close() error
+}
+
+// DurableOpener is an FS that may have such files. It returns an error where the host cannot.
+type DurableOpener interface {
+	OpenDurable(name string) (DurableFile, error)
+}
+
 // OS is the real directory dir.
 func OS(dir string) FS { return osFS(dir) }
 
@@ -56,6 +70,10 @@ func (d roFS) OpenDirect(name string) (File, error) {
 	return nil, &fs.PathError{Op: "open", Path: d.path(name), Err: fs.ErrPermission}
 }
 
+func (d roFS) OpenDurable(name string) (DurableFile, error) {
+	return nil, &fs.PathError{Op: "open", Path: d.path(name), Err: fs.ErrPermission}
+}
+
 type osFS string
 
 func (d osFS) path(name string) string { return filepath.Join(string(d), name) }
@@ -70,6 +88,15 @@ func (d osFS) Remove(name string) error     { return os.Remove(d.path(name)) }
 // OpenDirect opens a file to be written past the page cache (O_DIRECT): bytes, memory and place
 // in multiples of the device's blocks. An error where the file system cannot.
 func (d osFS) OpenDirect(name string) (File, error) { return d.open(name, os.O_WRONLY|unix.O_DIRECT) }
+
+// OpenDurable implements DurableOpener.
+func (d osFS) OpenDurable(name string) (DurableFile, error) {
+	f, err := syncwrite.Open(d.path(name))
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
 
 func (d osFS) open(name string, flags int) (File, error) {
 	f, err := os.OpenFile(d.path(name), flags, 0o600)

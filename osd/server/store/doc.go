@@ -5,7 +5,7 @@
 //	        ├─ the rest ──▶ newest state in memory                ▲
 //	        │                 │         ▲                         │ 2 small writes, to
 //	        │                 │         └── reads                 │   fresh blocks
-//	        └─ record ──▶ log │ (two commits under way)           │
+//	        └─ record ──▶ log │ (one commit at a time)            │
 //	                       │  └────────── checkpoint ─────────────┤
 //	                     done               │ 3 when the log      │
 //	                                        ▼   is durable        │
@@ -33,8 +33,8 @@
 //     are synced at the same time, and nobody is told before both are over, in the order of the
 //     log. So after a crash a record may lack its bytes: replay ends the log there (replay.go).
 //     meta.db is never ahead of what is durable.
-//   - Commits under way together: two when no direct write waits to be synced, else one. A commit
-//     syncs all direct writes launched before it began, so those of every record in it.
+//   - One commit is under way at a time. It syncs all direct writes launched before it began, so
+//     those of every record in it.
 //   - No block that the last checkpoint or a record behind it leads to is ever overwritten: new
 //     content goes to fresh blocks, and a freed block is free only after the next checkpoint.
 //     So replay always starts from what the checkpoint saw, and a torn write damages nothing

@@ -163,6 +163,9 @@ func (s *Store) openLog() error {
 	if err != nil {
 		return err
 	}
+	if window := s.o.Limits.Window(); window < BlockBytes { // the zeros behind a run go there
+		return fmt.Errorf("the limits of %s leave %d bytes behind its end, less than a block", walName, window)
+	}
 	s.wal.ring = journal.Ring{Base: BlockBytes, Size: ring}
 	if least := int64(s.o.Limits.Window()) + int64(journal.FrameBytes(s.o.Limits.Record)); ring < least {
 		return fmt.Errorf("%w: %s holds %d bytes, %d are needed with these limits", ErrCorrupt, walName, ring, least)

@@ -121,6 +121,10 @@ func (s *Store) recover() error {
 	if err := s.wal.f.Sync(); err != nil {
 		return fmt.Errorf("%s: %w", walName, err)
 	}
+	s.appender = walAppender{log: &s.wal, host: s.host}
+	if err := s.appender.start(s.o.FS, end.Pos); err != nil {
+		return fmt.Errorf("%s: %w", walName, err)
+	}
 	inc := max(end.Inc, s.header.Inc) + 1
 	s.w = journal.NewWriter(end.Mark, inc, s.o.Limits)
 	c := s.freeze()

@@ -8,13 +8,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/btree"
+
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
-	"github.com/google/btree"
 )
 
 // What callers act on.
@@ -104,6 +105,8 @@ type Store struct {
 	meta  metaDB
 	data  blockFile
 	wal   walFile
+
+	appender walAppender // used by the commit under way
 
 	rebuilt bool   // Open computed the summary from the object records
 	audit   *audit // nil if none runs in the background
@@ -310,6 +313,7 @@ func (s *Store) closeFiles() error {
 	if s.meta != nil {
 		errs = append(errs, s.meta.close())
 	}
+	errs = append(errs, s.appender.close())
 	for _, f := range []crashdisk.File{s.data.f, s.data.direct, s.wal.f} {
 		if f != nil {
 			errs = append(errs, f.Close())

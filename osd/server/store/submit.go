@@ -58,7 +58,7 @@ func (s *Store) Submit(t *osd.Txn, done func(error)) {
 	s.metaGrowth.add(t)
 	s.count.Txns++
 	s.waiting = append(s.waiting, completion{pos: s.log(pl), done: done})
-	if s.w.InFlight() < 2 {
+	if s.w.InFlight() == 0 {
 		s.work.Signal()
 	}
 	if s.wantsCheckpoint() {
