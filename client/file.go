@@ -139,8 +139,14 @@ func (c *Client) write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 	return 0, err
 }
 
-// Fsync makes f's data durable on every in-sync replica and its metadata in the journal.
-func (c *Client) Fsync(k *Caller, f *File) error {
+// Fsync makes f's data and metadata durable. If the client then dies, the file's times may move on to
+// when a rank notices that.
+func (c *Client) Fsync(k *Caller, f *File) error { return c.fsync(k, f, false) }
+
+// Fdatasync is Fsync without the times.
+func (c *Client) Fdatasync(k *Caller, f *File) error { return c.fsync(k, f, true) }
+
+func (c *Client) fsync(k *Caller, f *File, dataOnly bool) error {
 	if f.snap != nil {
 		return nil
 	}
@@ -149,7 +155,7 @@ func (c *Client) Fsync(k *Caller, f *File) error {
 	if err := c.kernel.BeforeFsync(o, f.h.Inode); err != nil {
 		return err
 	}
-	return c.files.Fsync(o, f.h)
+	return c.files.Fsync(o, f.h, dataOnly)
 }
 
 // LazyIO makes one open file lazy, like CEPH_IOC_LAZYIO.

@@ -309,6 +309,7 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byt
 		FromMmap: in.WriteFlags&fuse.WRITE_CACHE != 0,
 		Kill:     in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0,
 		Sync:     in.Flags&syscall.O_DSYNC != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
+		DataOnly: in.Flags&syscall.O_SYNC == syscall.O_DSYNC,
 	})
 	return uint32(n), status(err)
 }
@@ -341,6 +342,10 @@ func (fs *fileSystem) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Statu
 		return fuse.EBADF
 	}
 	k := fs.caller(&in.InHeader)
+	const fdatasync = 1 // FUSE_FSYNC_FDATASYNC
+	if in.FsyncFlags&fdatasync != 0 {
+		return status(fs.c.Fdatasync(&k, h.f))
+	}
 	return status(fs.c.Fsync(&k, h.f))
 }
 

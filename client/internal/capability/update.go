@@ -106,6 +106,14 @@ func (m *Manager) FlushDirty(in *inode.Inode) {
 	}
 }
 
+// FlushRecoverable is FlushDirty for fields that the rank could find in the objects. The update waits
+// for another message.
+func (m *Manager) FlushRecoverable(in *inode.Inode) {
+	if in.Dirty.Unsent() {
+		in.At.SendRecoverable(m.NewUpdate(in))
+	}
+}
+
 // Report sends an update if fields are dirty, or the wanted caps have changed.
 func (m *Manager) Report(in *inode.Inode) {
 	if in.Dirty.Unsent() || in.Wanted() != in.Cap.Reported() {

@@ -2,8 +2,6 @@
 package fileio
 
 import (
-	"context"
-	"fmt"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -194,73 +192,4 @@ func (f *Files) BeforeUnlock(o *op.Op) error {
 		return nil
 	}
 	return f.Data.SettleAll(o, buffersShared)
-}
-
-// Fsync makes a file's data durable on every in-sync replica, and its metadata in the journal.
-func (f *Files) Fsync(o *op.Op, h *inode.Handle) error {
-	return f.Sessions.AcrossEvictions(o, func() error { return f.fsync(o, h) })
-}
-
-func (f *Files) fsync(o *op.Op, h *inode.Handle) error {
-	in := h.Inode
-	if err := in.AwaitTruncate(o); err != nil {
-		return err
-	}
-	if err := h.TakeError(); err != nil {
-		return err
-	}
-	in.Use.Stride.Break()
-	f.Data.FlushInline(in, true)
-	err := f.Data.Settle(o, in)
-	if err == nil {
-		err = f.AnnouncePages(o, in)
-	}
-	if err == nil && in.Dirty.Unsent() && in.Cap.ID() == 0 { // a rank that has lost the file must hear of it first
-		err = f.Caps.Need(o, in, h, caps.FileWr)
-	}
-	if err != nil {
-		return err
-	}
-	f.Caps.FlushDirty(in)
-	err = f.Sessions.AwaitSafe(o, func(s *session.Session) wire.Tid {
-		if s == in.At || in.LeasesFrom(s) {
-			return s.Unsafe()
-		}
-		return 0
-	})
-	if err != nil {
-		return err
-	}
-	return h.TakeError()
-}
-
-// AnnouncePages makes other hosts drop their pages after a write-back without Fw.
-func (f *Files) AnnouncePages(o *op.Op, in *inode.Inode) error {
-	if !in.HasLateTime() {
-		return nil
-	}
-	return f.Caps.Need(o, in, nil, caps.FileWr)
-}
-
-// Sync makes everything durable that the client has. What could not be written is an error.
-func (f *Files) Sync(ctx context.Context) error {
-	o := f.Env.Begin(&op.Caller{Cancel: ctx.Done()})
-	defer o.End()
-	before, _ := f.Data.Losses.Count()
-	err := f.Sessions.AcrossEvictions(o, func() error {
-		if err := f.Data.SettleAll(o, func(*inode.Inode) bool { return true }); err != nil {
-			return err
-		}
-		for in := range f.Caps.Inodes.Active.Each(o) {
-			f.Caps.FlushDirty(in)
-		}
-		if err := f.Atimes.Sync(o); err != nil {
-			return err
-		}
-		return f.Sessions.AwaitSafe(o, (*session.Session).Unsafe)
-	})
-	if lost, cause := f.Data.Losses.Count(); err == nil && lost > before {
-		return fmt.Errorf("client: sync: some writes are lost: %w", cause)
-	}
-	return err
 }

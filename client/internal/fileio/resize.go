@@ -249,6 +249,12 @@ func (f *Files) emptyBuffer(o *op.Op, h *inode.Handle, bits caps.Bits) (err erro
 // punch makes r read as zeros and gives its space back.
 func (f *Files) punch(o *op.Op, in *inode.Inode, r extent.Range) error {
 	layout, life := in.Layout, f.Sessions.Life
+	if in.Dirty.Flushes() > 0 { // an fsync may rely on the objects to show the file's end
+		if err := in.At.AwaitSafe(o, in.At.Unsafe()); err != nil {
+			return err
+		}
+	}
+	defer in.SaveSetAttrs() // nor do they show it after a punch that fails halfway
 	part := func(index uint64) extent.Range {
 		return extent.Between(layout.Below(index, r.Off), layout.Below(index, r.End))
 	}

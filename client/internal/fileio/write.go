@@ -21,6 +21,7 @@ type WriteFlags struct {
 	FromMmap bool // WRITE_CACHE: pages are written back
 	Kill     bool // clear setuid and setgid
 	Sync     bool // O_DSYNC or O_SYNC
+	DataOnly bool // O_DSYNC alone
 	Cached   bool // the kernel has copied the data into its pages
 }
 
@@ -53,7 +54,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	}
 	f.Usage.Moved(in, who, 0, len(data))
 	if fl.Sync && !fl.FromMmap {
-		return f.Fsync(o, h)
+		return f.Fsync(o, h, fl.DataOnly)
 	}
 	if in.Buffer != nil && !fl.FromMmap {
 		if pause := f.pause(in, len(data)); pause > 0 {

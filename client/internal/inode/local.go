@@ -55,6 +55,7 @@ func (in *Inode) Reapply(old wire.Attr, set wire.SetMask, timeSeq uint32) {
 	in.TimeSeq = max(in.TimeSeq, timeSeq) + 1
 	in.Dirty.Include(set | wire.SetSize)
 	in.MarkDirty()
+	in.SaveSetAttrs()
 }
 
 // PredictShrink applies the size of an asynchronous truncation. TruncSeq comes with the next caps: a

@@ -251,6 +251,8 @@ func (in *Inode) Wanted() caps.Bits {
 // Save mirrors what a successor process needs. It precedes the reply to the kernel that depends on it.
 func (in *Inode) Save() {
 	state, r, a, k := in.table.Env.State, in.Saved, &in.Attr, &in.Kernel
+	dirty := in.Dirty.Unsent() || in.Dirty.Flushes() > 0
+	in.attrsSet = in.attrsSet && dirty
 	if state == nil || r == nil && k.Lookups() == 0 && !in.IsRoot() {
 		return
 	}
@@ -261,8 +263,7 @@ func (in *Inode) Save() {
 	r.Parent, r.Size, r.Mode, r.UID, r.GID, r.Nlink = in.Location().Parent, a.Size, a.Mode, a.UID, a.GID, a.Nlink
 	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm()
 	in.Errors.save(r)
-	r.Dirty = in.Dirty.Unsent() || in.Dirty.Flushes() > 0
-	in.attrsSet = in.attrsSet && r.Dirty
+	r.Dirty = dirty
 	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate() || in.Stranded
 	stale := k.OldPages() || in.HasStalePages()
 	r.Cached, r.Mapped = k.Pages() || stale, in.Mapping.MayBeDirty()
@@ -289,6 +290,9 @@ func (in *Inode) SaveSetAttrs() {
 	in.attrsSet = true
 	in.Save()
 }
+
+// AttrsSet reports whether such a change may not be durable.
+func (in *Inode) AttrsSet() bool { return in.attrsSet }
 
 // LockMirror is where a successor finds the inode's file locks.
 func (in *Inode) LockMirror() heldlocks.Mirror {

@@ -189,12 +189,12 @@ func (r *reclaim) awaitRanks(o *op.Op) {
 	}
 }
 
-// takeFlushes takes back those that did not take effect.
+// takeFlushes takes back those that did not take effect, unless the rank recovers their size itself.
 func (r *reclaim) takeFlushes() {
 	for _, rank := range r.ranks {
 		for _, e := range rank.flushes {
 			f := r.files[r.Inodes.Get(e.Flush.Ino)]
-			if _, applied := rank.applied[e.Tid]; applied || f == nil {
+			if _, applied := rank.applied[e.Tid]; applied || e.Recoverable || f == nil {
 				continue
 			}
 			f.unstored, f.set = true, f.set|e.Flush.Set

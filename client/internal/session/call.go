@@ -81,6 +81,8 @@ type Entry struct {
 	Call  *Call
 	Flush *wire.CapUpdate
 	Early bool // the request is answered
+	// Recoverable: should the flush be lost with its client, a rank finds the same size in the objects.
+	Recoverable bool
 
 	turn    uint64 // orders the early replies and flushes for a replay
 	unsent  bool   // a flush that was made without an open session
@@ -205,11 +207,16 @@ func (s *Session) start(cl *Call) {
 
 // SendUpdate sends a cap update if the session is open. One with dirty fields is a flush, and is kept.
 // Unless it is urgent it waits for the next message, so that a close costs no system call.
-func (s *Session) SendUpdate(u *wire.CapUpdate, urgent bool) {
+func (s *Session) SendUpdate(u *wire.CapUpdate, urgent bool) { s.sendUpdate(u, urgent, false) }
+
+// SendRecoverable sends a flush for which nobody needs to wait: see Entry.Recoverable.
+func (s *Session) SendRecoverable(u *wire.CapUpdate) { s.sendUpdate(u, false, true) }
+
+func (s *Session) sendUpdate(u *wire.CapUpdate, urgent, recoverable bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if u.Dirty != 0 {
-		u.FlushTid = s.track(&Entry{Flush: u, unsent: !s.IsOpen()})
+		u.FlushTid = s.track(&Entry{Flush: u, Recoverable: recoverable, unsent: !s.IsOpen()})
 		u = new(*u)
 	}
 	u.Oldest = s.oldest()
@@ -295,11 +302,18 @@ func (s *Session) onSafe(o *op.Op, upTo wire.Tid) {
 }
 
 // Unsafe returns the last tid that is answered or a flush, and not durable; 0: there is none.
-func (s *Session) Unsafe() wire.Tid {
+func (s *Session) Unsafe() wire.Tid { return s.last((*Entry).unsafe) }
+
+// AtRisk is Unsafe without the recoverable flushes.
+func (s *Session) AtRisk() wire.Tid {
+	return s.last(func(e *Entry) bool { return e.unsafe() && !e.Recoverable })
+}
+
+func (s *Session) last(match func(*Entry) bool) wire.Tid {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range slices.Backward(s.kept) {
-		if e.unsafe() {
+		if match(e) {
 			return e.Tid
 		}
 	}

@@ -1,0 +1,101 @@
+package fileio
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/dirtystate"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Fsync makes a file's data durable on every in-sync replica, and its metadata in the journal unless a
+// rank can recover that from the data. With dataOnly, as in fdatasync, the times do not matter.
+func (f *Files) Fsync(o *op.Op, h *inode.Handle, dataOnly bool) error {
+	return f.Sessions.AcrossEvictions(o, func() error { return f.fsync(o, h, dataOnly) })
+}
+
+func describeSync(in *inode.Inode, dataOnly bool) dirtystate.Sync {
+	return dirtystate.Sync{
+		DataOnly:  dataOnly,
+		Loner:     in.IsFile() && in.Holds(caps.FileExcl|caps.FileWr) && !in.Cap.Revoking() && in.At.IsOpen(),
+		SetByHand: in.AttrsSet(),
+		Lost:      in.Errors.Seq() != 0,
+		Changing:  in.Use.Writes() > 0,
+		TimesSet:  in.TimeSeq != 0,
+		Flushes:   in.Dirty.Flushes(),
+	}
+}
+
+func (f *Files) fsync(o *op.Op, h *inode.Handle, dataOnly bool) error {
+	in := h.Inode
+	if err := in.AwaitTruncate(o); err != nil {
+		return err
+	}
+	if err := h.TakeError(); err != nil {
+		return err
+	}
+	in.Use.Stride.Break()
+	f.Data.FlushInline(in, true)
+	err := f.Data.Settle(o, in)
+	if err == nil {
+		err = f.AnnouncePages(o, in)
+	}
+	if err == nil && in.Dirty.Unsent() && in.Cap.ID() == 0 { // a rank that has lost the file must hear of it first
+		err = f.Caps.Need(o, in, h, caps.FileWr)
+	}
+	if err != nil {
+		return err
+	}
+	upTo := (*session.Session).Unsafe
+	if describeSync(in, dataOnly).Recoverable() {
+		upTo = (*session.Session).AtRisk
+		f.Caps.FlushRecoverable(in)
+	} else {
+		f.Caps.FlushDirty(in)
+	}
+	err = f.Sessions.AwaitSafe(o, func(s *session.Session) wire.Tid {
+		if s == in.At || in.LeasesFrom(s) {
+			return upTo(s)
+		}
+		return 0
+	})
+	if err != nil {
+		return err
+	}
+	return h.TakeError()
+}
+
+// AnnouncePages makes other hosts drop their pages after a write-back without Fw.
+func (f *Files) AnnouncePages(o *op.Op, in *inode.Inode) error {
+	if !in.HasLateTime() {
+		return nil
+	}
+	return f.Caps.Need(o, in, nil, caps.FileWr)
+}
+
+// Sync makes everything durable that the client has. What could not be written is an error.
+func (f *Files) Sync(ctx context.Context) error {
+	o := f.Env.Begin(&op.Caller{Cancel: ctx.Done()})
+	defer o.End()
+	before, _ := f.Data.Losses.Count()
+	err := f.Sessions.AcrossEvictions(o, func() error {
+		if err := f.Data.SettleAll(o, func(*inode.Inode) bool { return true }); err != nil {
+			return err
+		}
+		for in := range f.Caps.Inodes.Active.Each(o) {
+			f.Caps.FlushDirty(in)
+		}
+		if err := f.Atimes.Sync(o); err != nil {
+			return err
+		}
+		return f.Sessions.AwaitSafe(o, (*session.Session).Unsafe)
+	})
+	if lost, cause := f.Data.Losses.Count(); err == nil && lost > before {
+		return fmt.Errorf("client: sync: some writes are lost: %w", cause)
+	}
+	return err
+}
