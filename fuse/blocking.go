@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/quick"
 )
 
 // A system call that Go's scheduler is told of wakes its monitor thread, which costs a tenth of a
@@ -22,6 +24,15 @@ func replyMayBlock(req []byte) bool {
 	}
 	mayBeAsync := binary.NativeEndian.Uint32(req[openFlagsAt:])&unix.O_DIRECT != 0
 	return writtenBack(req) != 0 || mayBeAsync
+}
+
+// notifyQuickly is notify for a notification that cannot block (F2).
+func (d *device) notifyQuickly(b []byte) error {
+	var err error
+	if e := d.conn.Control(func(fd uintptr) { _, err = quick.Write(int(fd), b) }); e != nil {
+		return e
+	}
+	return err
 }
 
 // quickRelease lets a RELEASE be answered by a raw call. The reply may evict the inode, but then no

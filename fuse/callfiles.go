@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/quick"
 )
 
 // callFiles keeps /proc/PID/syscall open for the threads that were looked at last, because opening it
@@ -24,7 +26,7 @@ func readCallFile(thread uint32, b []byte) (int, error) {
 	defer f.mu.Unlock()
 	if f.thread == thread {
 		// An error may be that of an earlier thread with the same id.
-		if n, err := unix.Pread(f.fd, b, 0); err == nil {
+		if n, err := quick.ReadStart(f.fd, b); err == nil {
 			return n, nil
 		}
 	}

@@ -75,6 +75,10 @@ func (n *notifier) inode(id uint64, off int64) { n.inodeRange(id, off, 0) }
 // inodeRange is inode for length bytes; 0: to the end.
 func (n *notifier) inodeRange(id uint64, off, length int64) {
 	b := invalInode(id, off, length)
+	if off < 0 {
+		_ = n.dev.notifyQuickly(b[:]) // as below
+		return
+	}
 	_ = n.dev.notify(b[:]) // ENOENT: it does not have the inode
 }
 

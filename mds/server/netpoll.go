@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/quick"
 )
 
 // pollEvery is how much of the rank's time may pass before the network is looked at again.
@@ -55,7 +57,7 @@ func (p *netPoller) pollIfDue() error {
 			return true
 		}
 		signalled = true
-		_, writeErr = unix.Write(int(fd), binary.NativeEndian.AppendUint64(nil, 1))
+		_, writeErr = quick.Write(int(fd), binary.NativeEndian.AppendUint64(nil, 1))
 		return writeErr != nil
 	})
 	runtime.Gosched()
