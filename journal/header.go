@@ -16,7 +16,7 @@ type Header struct {
 	Durable Pos         // hint: everything before it was durable when the header was stored
 }
 
-// Encoded size of a header: version byte, five numbers, checksum.
+// Encoded size of a header: version byte, six numbers, checksum.
 const (
 	headerVersion = 1
 	EncodedHeader = 1 + 6*8 + 4
