@@ -6,7 +6,7 @@ const TDirLock Type = BasePeer + 0xe2
 func init() { Register[DirLock]() }
 
 // DirLock is a message between a directory's auth rank and a rank with a replica of one of its locks
-// (docs/internals/replicas.md).
+// (docs/internals/ranks.md).
 type DirLock struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Lock     DirLockType

@@ -2,7 +2,7 @@ package wire
 
 import "fmt"
 
-// TCountOwners is the message of docs/internals/owners.md.
+// TCountOwners is the message of docs/internals/quotas.md.
 const TCountOwners Type = BasePeer + 0xe8
 
 func init() { Register[CountOwners]() }

@@ -1,5 +1,5 @@
 // Package owners has the tables of usage by user and group that are part of recursive statistics.
-// docs/internals/owners.md explains how ranks keep them.
+// docs/internals/quotas.md explains how ranks keep them.
 package owners
 
 import (

@@ -1,5 +1,5 @@
 // Package census turns the counting of owners on and off in existing trees, in the background
-// (docs/internals/owners.md).
+// (docs/internals/quotas.md).
 //
 // It stores nothing. The statistics show where work is left: a table that counts fewer inodes than its
 // directory has. So a pass descends only there, and the next pass makes up for whatever a migration, a

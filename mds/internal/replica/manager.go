@@ -1,4 +1,4 @@
-// Package replica shares a directory's locks between ranks (docs/internals/replicas.md). The lock
+// Package replica shares a directory's locks between ranks (docs/internals/ranks.md). The lock
 // tables decide when a replica may be read or written. One protocol starts and ends the replicas of
 // all four locks and carries their messages: auth.go is the side of the directory's rank, and
 // replica.go the other. Each lock adds only its value and who needs it.
