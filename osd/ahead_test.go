@@ -52,6 +52,10 @@ func TestWhatWasReadAheadIsSent(t *testing.T) {
 		w.put(name(i), strings.Repeat("x", 100<<10))
 	}
 	w.holdJobs[0] = true
+	w.lose = func(to wire.OSDID, m wire.Message) bool { // the member is of an earlier release
+		_, request := m.(*wire.CopyGet)
+		return request && to == 1
+	}
 	w.learning(3)
 	done := 0
 	for i := range 2 * objects {

@@ -117,7 +117,7 @@ func TestRecoveryKeepsToItsShare(t *testing.T) {
 		w.osds[2].pgs[testPG].learner.Invalidate()
 		m := testMap(9, 9, 0, 0, 1, 2)
 		c := m.PGs[testPG]
-		c.Learners, c.InSync = []clustermap.Member{c.InSync[2]}, c.InSync[:2]
+		c.Learners, c.InSync = []clustermap.Member{c.InSync[2]}, c.InSync[:1] // the limit is that of one sender
 		m.PGs[testPG] = c
 		pool := m.Pools[1]
 		pool.MinSize = minSize

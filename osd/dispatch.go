@@ -13,12 +13,25 @@ func (p *pg) peerMsg(from wire.OSDID, ev *Event) {
 		return
 	}
 	if from != p.set.Primary {
+		p.betweenReplicas(from, ev)
 		return
 	}
 	if m, ok := ev.Msg.(*wire.ObjFetch); ok { // an OSD that has left may still have a good copy
 		p.repairs.OnFetch(from, m)
 	} else if p.set.Role != acting.None {
 		p.fromPrimary(ev)
+	}
+}
+
+// betweenReplicas handles the copies that a learner gets from a member.
+func (p *pg) betweenReplicas(from wire.OSDID, ev *Event) {
+	switch m := ev.Msg.(type) {
+	case *wire.CopyGet:
+		if p.set.Role == acting.Member && p.reconciler.Reconciled() {
+			p.source.OnCopyGet(from, m)
+		}
+	case *wire.CopyObj:
+		p.learner.OnCopy(from, m, ev.Data, ev.Sums)
 	}
 }
 
@@ -71,7 +84,7 @@ func (p *pg) fromPrimary(ev *Event) {
 		if member {
 			p.scrubs.OnPart(p.set.Primary, m, ev.Data)
 		} else {
-			p.learner.OnCopy(m, ev.Data, ev.Sums)
+			p.learner.OnCopy(p.set.Primary, m, ev.Data, ev.Sums)
 		}
 	case *wire.ScrubReq:
 		p.scrubs.OnRequest(m)

@@ -370,7 +370,7 @@ type CopyGet struct {
 }
 
 // CopyObj is an object as of version At of the primary's log, or a part: More of its omap follows, or
-// these are the pairs behind After and nothing else.
+// these are the pairs behind After and nothing else. With More, a member tells a learner to ask the primary.
 type CopyObj struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	PG       PGID

@@ -89,6 +89,9 @@ func (r *Replica) finish() {
 	r.Wake()
 }
 
+// Reconciled reports whether the log has been made equal to the primary's in this interval.
+func (r *Replica) Reconciled() bool { return r.reconciled }
+
 // TakeConfirmation reports, once, that the reconciled log is durable.
 func (r *Replica) TakeConfirmation() bool {
 	if !r.confirm || !r.Log.Idle() {

@@ -3,7 +3,7 @@
 //
 //	Learner ── LearnReq ──▶ Source ── LearnStart: by log, or by copy
 //	        ── CopyNext ──▶        ── CopyRange: names and versions (by copy only)
-//	        ── CopyGet  ──▶        ── CopyObj
+//	        ── CopyGet  ──▶        ── CopyObj (also a member's Source)
 //
 // Recovery is by log if the learner's copy is whole and the logs overlap. The learner cuts its
 // divergent entries. Their objects, and those of the entries that follow, are missing. Otherwise it
@@ -11,7 +11,6 @@
 package recovery
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 
@@ -83,12 +82,15 @@ type progress struct {
 	// the object at its own version or at another, and a later entry settles it.
 	missing map[string]wire.Version
 	newest  wire.Version // the objects may contain entries up to here
-	askedAt int64
+	askedAt int64        // when LearnReq, CopyNext or the last acknowledgement left
+	listing bool         // CopyNext is unanswered
 	partial *partial
 
-	request
-	answered bool   // a copy of the current request has arrived
-	copySize uint64 // the expected size of the next copy
+	suppliers   []*supplier     // once started; the primary is the first
+	primaryOnly map[string]bool // missing objects that a member could not supply
+	copySize    uint64          // the expected size of the next copy
+	held        []heldCopy
+	installing  bool // a job for held is queued
 }
 
 // NewLearner returns the receiving side of a PG.
@@ -112,7 +114,9 @@ func (l *Learner) NewInterval() {
 	for _, h := range l.held {
 		l.Window.held -= copyBytes(h.msg)
 	}
-	l.endOrder()
+	for _, s := range l.suppliers {
+		l.endOrder(s)
+	}
 	l.progress = progress{copySize: usualCopy}
 }
 
@@ -163,6 +167,8 @@ func (l *Learner) OnStart(m *wire.LearnStart) {
 		l.startByCopy(m)
 	case l.MayCount() && m.From == l.Log.Last():
 		l.started, l.listed = true, true
+		l.missing = map[string]wire.Version{}
+		l.chooseSuppliers()
 		l.Settle()
 		l.Ack()
 	}
@@ -193,6 +199,7 @@ func (l *Learner) startByCopy(m *wire.LearnStart) {
 
 func (l *Learner) start(t *pglog.Txn) {
 	l.started = true
+	l.chooseSuppliers()
 	t.Meta = append(t.Meta, l.enter(phaseFilling))
 	l.Log.Submit(t)
 	l.next()
@@ -254,55 +261,30 @@ func (l *Learner) Recover(names []string, from wire.Version) {
 	l.next()
 }
 
-// next requests the next part, the next missing objects or the next range of names.
+// next requests what it may: the next part, missing objects, and the next range of names before the
+// suppliers run out of work.
 func (l *Learner) next() {
 	s := l.Set
 	if !l.started || s.Primary == wire.NoOSD {
 		return
 	}
-	l.askedAt = l.env.Now
-	if len(l.held) > 0 {
-		return // installHeld continues
-	}
-	l.endOrder()
-	l.answered = false
-	defer l.Window.serve()
+	l.nextPart()
 	switch {
-	case l.nextPart():
-	case len(l.missing) > 0 && s.BelowMinSize(): // clients are waiting for this learner
+	case len(l.missing) == 0:
+		clear(l.primaryOnly)
+	case !slices.ContainsFunc(l.suppliers, l.mayAsk):
+	case s.BelowMinSize(): // clients are waiting for this learner
 		l.order()
-	case len(l.missing) > 0:
-		l.Window.wait(l)
-	case !l.listed:
-		l.nonce++
-		l.env.Out.Send(s.Primary, &wire.CopyNext{PG: s.PG, Interval: s.Interval, Nonce: l.nonce, After: l.cursor})
 	default:
-		l.Settle()
+		l.Window.wait(l)
 	}
-}
-
-// hottest returns the n missing objects that were written last. They come first because each
-// further write to them cannot be applied.
-func (l *Learner) hottest(n int) []string {
-	order := func(a, b string) int {
-		switch va, vb := l.missing[a], l.missing[b]; {
-		case vb.Less(va):
-			return -1
-		case va.Less(vb):
-			return 1
-		}
-		return cmp.Compare(a, b)
+	l.Window.serve()
+	if !l.listed && !l.listing && l.unordered() <= MaxOrder {
+		l.nonce++
+		l.listing, l.askedAt = true, l.env.Now
+		l.env.Out.Send(s.Primary, &wire.CopyNext{PG: s.PG, Interval: s.Interval, Nonce: l.nonce, After: l.cursor})
 	}
-	var names []string
-	for name := range l.missing { // the order is total, so that of the map does not matter
-		if len(names) == n && order(name, names[n-1]) > 0 {
-			continue
-		}
-		i, _ := slices.BinarySearchFunc(names, name, order)
-		names = slices.Insert(names, i, name)
-		names = names[:min(len(names), n)]
-	}
-	return names
+	l.Settle()
 }
 
 // copiedAt records that an object now reflects the primary's log up to v.
@@ -329,19 +311,19 @@ func (l *Learner) Settle() {
 
 // Tick repeats what may have been lost.
 func (l *Learner) Tick() {
-	l.Settle()
-	switch e := l.env; {
+	e := l.env
+	l.repeatOrders()
+	switch {
 	case e.Now-l.askedAt < e.ResendNs:
 	case !l.started:
 		l.askToStart()
-	case len(l.awaited) > 0 && l.partial == nil && e.Now-l.progressAt < patienceResends*e.ResendNs:
-		l.requestAwaited()
 	case !l.complete:
-		l.next()
+		l.listing = false
 	default:
 		l.askedAt = e.Now + 2*e.ResendNs
 		l.Ack()
 	}
+	l.next()
 }
 
 // OnRange compares a range of names. It leaves objects that an entry after m.At changes to Apply.
@@ -381,7 +363,7 @@ func (l *Learner) OnRange(m *wire.CopyRange) {
 		l.copiedAt(m.At)
 		l.Log.Submit(t)
 	}
-	l.cursor, l.listed = m.Upto, m.End
+	l.cursor, l.listed, l.listing = m.Upto, m.End, false
 	l.next()
 }
 

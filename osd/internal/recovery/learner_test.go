@@ -15,10 +15,11 @@ func TestObjectsInUseAreCopiedFirst(t *testing.T) {
 		l.missing[fmt.Sprintf("o%02d", i)] = wire.Version{Interval: 3, N: 5}
 	}
 	l.missing["o70"], l.missing["o31"], l.missing["zz"] = wire.Version{Interval: 3, N: 9}, wire.Version{Interval: 3, N: 12}, wire.Version{Interval: 4, N: 1}
-	if got := l.hottest(5); !slices.Equal(got, []string{"zz", "o31", "o70", "o00", "o01"}) {
+	all := func(string) bool { return true }
+	if got := l.hottest(5, all); !slices.Equal(got, []string{"zz", "o31", "o70", "o00", "o01"}) {
 		t.Errorf("%v", got)
 	}
-	if got := l.hottest(1000); len(got) != 101 || !slices.IsSorted(got[3:]) {
+	if got := l.hottest(1000, all); len(got) != 101 || !slices.IsSorted(got[3:]) {
 		t.Errorf("%v", got)
 	}
 }

@@ -42,7 +42,7 @@ func (l *Learner) installPart(m *wire.CopyObj) {
 	case m.After != "" && (x == nil || x.name != c.Name || x.after != m.After || x.all):
 		return // a duplicate
 	case l.Log.Changed(c.Name, m.At):
-		l.askedAt, l.answered = l.env.Now-l.env.ResendNs, false // overtaken by an entry; a tick asks again
+		l.rest(1) // overtaken by an entry; a later step asks again
 		return
 	case m.After == "":
 		x, change = &partial{name: c.Name}, object.Install(c)
@@ -55,7 +55,6 @@ func (l *Learner) installPart(m *wire.CopyObj) {
 	l.copiedAt(m.At)
 	l.env.Stats.CopiedParts++
 	l.Log.SubmitChange(change)
-	l.awaited, l.answered = nil, true // the other objects wait until this one is complete
 }
 
 // applyToPartial applies an entry to the partial object. If it cannot, the copy begins again.
@@ -71,19 +70,17 @@ func (l *Learner) applyToPartial(e *pglog.Entry, t *pglog.Txn) {
 	t.Objs = append(t.Objs, c)
 }
 
-// nextPart continues the partial object, and reports whether it is still incomplete.
-func (l *Learner) nextPart() bool {
-	switch s, x := l.Set, l.partial; {
-	case x == nil:
-		return false
+// nextPart continues the partial object, if there is one.
+func (l *Learner) nextPart() {
+	switch primary, x := l.suppliers[0], l.partial; {
+	case x == nil || l.holdsPart():
 	case !x.all:
-		l.awaited = []string{x.name}
-		l.env.Out.Send(s.Primary, &wire.CopyGet{PG: s.PG, Interval: s.Interval, Names: []string{x.name}, After: x.after})
+		if len(primary.awaited) == 0 && l.env.Now >= primary.restsUntil {
+			l.request(primary, []string{x.name}, x.after)
+		}
 	case !l.rules.behindPartial():
 		l.partial = nil
 		delete(l.missing, x.name)
 		l.Log.SubmitChange(object.Change{Name: x.name, Version: x.version})
-		return false
 	}
-	return true
 }

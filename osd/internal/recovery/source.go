@@ -11,7 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// SourceObjects is the primary's view of its objects.
+// SourceObjects is a source's view of its objects.
 type SourceObjects interface {
 	List(after string, max int) []wire.ObjVersion
 	Count() int
@@ -30,7 +30,7 @@ type SourceDeps struct {
 	Restarted func(q *acting.Peer)
 }
 
-// Source is the primary's side of one PG.
+// Source is the sending side of one PG. On a member it only answers CopyGet.
 type Source struct {
 	SourceDeps
 	// A seeded bug replaces these.
@@ -38,12 +38,12 @@ type Source struct {
 	addDedup func(*wire.LearnStart) // a copy begins with the committed dedup table
 
 	env     *env.Env
-	targets []*target // by peer
+	targets []*target // by peer; on a member, the learners
 }
 
 // target is a learner that the source fills.
 type target struct {
-	peer    *acting.Peer
+	id      wire.OSDID
 	nonce   uint64 // of its newest LearnReq
 	byLog   bool
 	listed  int // names that it was sent
@@ -59,7 +59,7 @@ type sentCopy struct {
 	at          int64
 }
 
-// NewSource returns the primary's side of a PG.
+// NewSource returns the sending side of a PG.
 func NewSource(e *env.Env, d SourceDeps) *Source {
 	return &Source{SourceDeps: d, env: e,
 		mayFill:  func() bool { return d.Set.Active },
@@ -70,12 +70,21 @@ func NewSource(e *env.Env, d SourceDeps) *Source {
 func (s *Source) NewInterval() {
 	s.targets = nil
 	for _, q := range s.Set.Peers {
-		s.targets = append(s.targets, &target{peer: q})
+		s.targets = append(s.targets, &target{id: q.ID})
+	}
+	if s.Set.Role == acting.Member {
+		for _, m := range s.Set.Learners {
+			s.targets = append(s.targets, &target{id: m.ID})
+		}
 	}
 }
 
-// started returns the learner on an OSD, or nil if there is none that has started.
+// started returns the learner on an OSD, or nil if there is none that has started. A member
+// cannot tell that, but a learner asks it only after the primary has started it.
 func (s *Source) started(id wire.OSDID) *target {
+	if i := slices.IndexFunc(s.targets, func(t *target) bool { return t.id == id }); i >= 0 && s.Set.Role == acting.Member {
+		return s.targets[i]
+	}
 	if q := s.Set.Peer(id); q != nil && q.Learner && q.Confirmed {
 		return s.targets[q.Index]
 	}
@@ -188,7 +197,7 @@ func (s *Source) readNext(t *target) {
 		for i := range got {
 			t.wanted = slices.DeleteFunc(t.wanted, func(w object.Want) bool {
 				// After a part that is not the last, the learner asks for this object only.
-				return w.Name == wants[i].Name && w.After == wants[i].After || got[i].More
+				return w.Name == wants[i].Name && w.After == wants[i].After || got[i].More && s.Set.Role == acting.Primary
 			})
 			s.send(t, wants[i], &got[i])
 		}
@@ -202,6 +211,11 @@ const copyFee = 16 << 10
 
 func (s *Source) send(t *target, w object.Want, c *object.Loaded) {
 	s.Disk.Copied(c.Bytes() + copyFee)
+	if s.Set.Role == acting.Member && (!c.Sound() || c.More) {
+		refusal := &wire.CopyObj{PG: s.Set.PG, Interval: s.Set.Interval, More: true, Object: wire.ObjCopy{Name: w.Name}}
+		s.env.Out.Send(t.id, refusal)
+		return
+	}
 	if !c.Sound() && s.Repair(c.Name) || c.Err != nil {
 		return // the learner asks again
 	}
@@ -211,6 +225,6 @@ func (s *Source) send(t *target, w object.Want, c *object.Loaded) {
 	}
 	s.env.Stats.Copied++
 	s.env.Stats.CopiedBytes += c.Bytes()
-	s.env.Out.SendSummed(t.peer.ID, m, c.CRC, c.Data)
+	s.env.Out.SendSummed(t.id, m, c.CRC, c.Data)
 	t.sent = append(t.sent[max(len(t.sent)-2*MaxOrder, 0):], sentCopy{w.Name, w.After, m.At, s.env.Now})
 }

@@ -14,7 +14,7 @@ type Class uint8
 
 // The classes.
 const (
-	CopyRead  Class = iota // recovery, on the primary
+	CopyRead  Class = iota // recovery, on the sender
 	CopyWrite              // recovery, on the learner
 	Scrub
 	Deletion
@@ -61,7 +61,10 @@ func (s *Scheduler) SetCopyRate(rate int64) { s.copies.rate = rate }
 func (s *Scheduler) ClientOp() { s.copies.clientAt = s.env.Now }
 
 // ClientIO records that a client's read or commit, begun at since, has finished.
-func (s *Scheduler) ClientIO(kind IO, since int64) { s.pace.sample(kind, since, s.env.Now) }
+func (s *Scheduler) ClientIO(kind IO, since int64) {
+	s.ClientOp() // a member hears of clients only by their writes
+	s.pace.sample(kind, since, s.env.Now)
+}
 
 // Dispatch starts the jobs that the disk has room for. It is called after each batch of events.
 func (s *Scheduler) Dispatch() {
