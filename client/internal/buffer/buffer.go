@@ -164,6 +164,9 @@ func (b *Buffer) Cost(index uint64) (id wire.ObjectID, memory int, crowded bool)
 	return id, memory, false
 }
 
+// Streaming reports whether so much is buffered that the writer is likely to outrun write-back.
+func (b *Buffer) Streaming() bool { return b != nil && b.unsent > 1<<20 }
+
 // Unsent reports whether some data is in no flight.
 func (b *Buffer) Unsent() bool { return b.unsent > 0 }
 

@@ -104,9 +104,6 @@ func (m *Manager) AdmitWrite(o *op.Op, h *inode.Handle, off, n uint64, appends b
 		case end > wire.MaxFileBytes:
 			err = syscall.EFBIG // no range reaches there
 		case end <= c.MaxSize():
-			if c.AskAhead(end) {
-				m.askRange(in, c.MaxSize())
-			}
 			return extent.Between(off, end), nil
 		default:
 			if c.AskUpTo(end) {
@@ -117,6 +114,13 @@ func (m *Manager) AdmitWrite(o *op.Op, h *inode.Handle, off, n uint64, appends b
 		if err != nil {
 			return extent.Range{}, err
 		}
+	}
+}
+
+// KeepRangeAhead asks for a write range up to size, unless that is granted or asked for.
+func (m *Manager) KeepRangeAhead(in *inode.Inode, size uint64) {
+	if size = min(size, wire.MaxFileBytes); in.Cap.AskAhead(size) {
+		m.askRange(in, size)
 	}
 }
 

@@ -37,13 +37,13 @@ func (c *Cap) MaxSize() uint64 { return c.maxSize }
 // ExtendRange takes the rank's answer to a request for a write range. It never shortens the range.
 func (c *Cap) ExtendRange(size uint64) { c.maxSize = max(c.maxSize, size) }
 
-// AskAhead reports whether a write up to end, within the range, is to ask for the next range. One
-// write does so for each range, when half of it is used.
-func (c *Cap) AskAhead(end uint64) bool {
-	if end <= c.maxSize/2 || c.askedSize >= c.maxSize || c.revoking {
+// AskAhead reports whether to ask for a range up to size that no write needs yet. One such request is
+// unanswered at a time.
+func (c *Cap) AskAhead(size uint64) bool {
+	if size <= c.maxSize || c.askedSize > c.maxSize || c.revoking {
 		return false
 	}
-	c.askedSize = c.maxSize
+	c.askedSize = size
 	return true
 }
 

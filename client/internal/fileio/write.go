@@ -128,6 +128,10 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 	}
 	if buffers {
 		f.Data.Accept(in, data, r.Off, room)
+		if in.Buffer.Streaming() {
+			// The rank journals a larger range on the same OSDs, behind all data that is on its way.
+			f.Caps.KeepRangeAhead(in, r.End+2*uint64(f.Data.Budget.Limit()))
+		}
 		if appends && in.Use.Turn.Appended(r) {
 			f.Data.Flush(in) // hosts take turns
 		}

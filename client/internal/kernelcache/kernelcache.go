@@ -95,9 +95,11 @@ type Cache struct {
 	pager    Pager
 
 	replies atomic.Uint64 // with timeouts of names, so far
-	bases   pagebase.Cache[*inode.Mapping]
-	shared  *inode.Set                     // open files that a file lock has to bring up to date
-	ends    map[*inode.Inode]*endRefreshes // changed by exclusive operations
+	// handovers is the count of the last AfterLock. The ends of files are refreshed for all that it covers.
+	handovers atomic.Uint64
+	bases     pagebase.Cache[*inode.Mapping]
+	shared    *inode.Set                     // open files that a file lock has to bring up to date
+	ends      map[*inode.Inode]*endRefreshes // changed by exclusive operations
 }
 
 // New returns a Cache without a notifier.

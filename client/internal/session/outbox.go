@@ -14,7 +14,7 @@ const (
 	// linger is how long a message may wait for another one to leave with.
 	linger = 10 * time.Millisecond
 	// asyncBatch asynchronous requests leave without waiting for linger.
-	asyncBatch = 256
+	asyncBatch = 32
 	// releasesPerMessage keeps the rank's step short.
 	releasesPerMessage = 256
 )
