@@ -21,6 +21,10 @@ import (
 // dropLimit bounds that wait, since the thread that waits may hold the lock that ends it.
 const dropLimit = 200 * time.Millisecond
 
+// confirmAfter is how long the mount waits for the removing thread's next request, which shows that
+// the kernel has subtracted. Asking the kernel costs a thread that blocks.
+const confirmAfter = time.Millisecond
+
 // linkDrops are the removals, of files with several links, that the kernel may not have counted.
 type linkDrops struct {
 	count atomic.Int32
@@ -38,6 +42,7 @@ type linkDrop struct {
 	before  uint32
 	thread  uint32
 	counted chan struct{}
+	confirm *time.Timer // guarded by linkDrops.mu; nil until the request is answered
 }
 
 var placeSeed = maphash.MakeSeed()
@@ -58,7 +63,7 @@ func (fs *fileSystem) dropLink(h *fuse.InHeader, at place) {
 	t.open = append(t.open, drop)
 	t.count.Add(1)
 	t.mu.Unlock()
-	fs.dev.afterAnswer(h.Unique, func() {
+	confirm := func() {
 		// Invalidating an entry takes the directory's lock, which the caller holds until it has
 		// subtracted. Kernels that would drop the dentry take the lock for an absent name too.
 		if !t.expires {
@@ -66,6 +71,13 @@ func (fs *fileSystem) dropLink(h *fuse.InHeader, at place) {
 		}
 		(&notifier{dev: fs.dev}).expire(at.dir, at.name)
 		t.end(func(d *linkDrop) bool { return d == drop })
+	}
+	fs.dev.afterAnswer(h.Unique, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if slices.Contains(t.open, drop) {
+			drop.confirm = time.AfterFunc(confirmAfter, confirm)
+		}
 	})
 }
 
@@ -83,6 +95,9 @@ func (t *linkDrops) end(match func(*linkDrop) bool) {
 	t.open = slices.DeleteFunc(t.open, func(d *linkDrop) bool {
 		if !match(d) {
 			return false
+		}
+		if d.confirm != nil {
+			d.confirm.Stop()
 		}
 		close(d.counted)
 		t.count.Add(-1)

@@ -568,6 +568,9 @@ type CapUpdate struct {
 
 	Stores    bool `wire:"optional,4"` // pages of a mapping have been written back
 	Undrained bool `wire:"optional,4"` // the client gives up all file caps, but dirty pages may remain
+	// Appended says that the flush has only the size and times of appends that are stored, and that more
+	// may follow. A rank could recover them from the objects (R1).
+	Appended bool `wire:"optional,4"`
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.

@@ -74,6 +74,7 @@ type Manager struct {
 	Inline func(in *inode.Inode, st *wire.InodeStat)
 
 	revokes    revokes
+	handOffs   handOffs
 	firstSizes sync.Map // of a seeded bug
 }
 
@@ -126,6 +127,9 @@ func (m *Manager) OnCap(o *op.Op, s *session.Session, msg *wire.CapGrant) {
 	default:
 		if in.Dir != nil {
 			in.Dir.Shared = msg.Shared
+		}
+		if msg.Op == wire.CapRevoke && in.IsFile() {
+			m.handOffs.revoked(in.Use.LastWrite(), m.Env.Now())
 		}
 		in.HideReplayed(st)
 		m.apply(in, st, msg.Op == wire.CapRevoke)

@@ -50,6 +50,7 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 	if size, ok := m.flushable(in); ok {
 		u.Dirty, u.Set, u.TruncSeq, u.TimeSeq = caps.FileWr, d.Mask(), in.TruncSeq, in.TimeSeq
 		u.Attr = wire.SetAttr{Size: size, Mtime: a.Mtime, Ctime: a.Ctime, Atime: a.Atime}
+		u.Appended = in.Use.Opens().Append > 0 && in.Buffer == nil && in.ObjectsShowSize()
 		if size < a.Size {
 			d.FlushStored(m.Env.Now())
 		} else {
@@ -122,12 +123,13 @@ func (m *Manager) Report(in *inode.Inode) {
 }
 
 // EndWriting flushes what the last writer leaves and gives up the write caps, so that the next open
-// elsewhere needs no revoke. That may wait for another message, unless others work in the directory.
+// elsewhere needs no revoke. That may wait for another message, unless others are likely to want the file.
 func (m *Manager) EndWriting(in *inode.Inode) {
 	if in.Use.Opens().Write == 0 && !in.ChangingData() && in.Buffer == nil {
 		m.GiveUp(in, capstate.WriteBits)
 	}
-	if in.Cap.ID() != 0 && in.At.IsOpen() && in.Alone() {
+	awaited := !in.Alone() && m.handOffs.expected(m.Env.Now())
+	if in.Cap.ID() != 0 && in.At.IsOpen() && !awaited {
 		in.At.SendUpdate(m.NewUpdate(in), false)
 	} else {
 		m.Update(in)

@@ -3,7 +3,7 @@ package capstate
 import "github.com/capstan-fs/capstan/client/internal/extent"
 
 const (
-	strideRecord   = 16 << 10 // larger records pay for a commit of their own
+	strideRecord   = 64 << 10 // larger records pay for a commit of their own
 	strideAfter    = 8        // records in a row before turns are asked for
 	worthwhileTurn = 8        // records
 	maxStrideFail  = 5        // each failure quadruples strideAfter

@@ -11,17 +11,15 @@ const maxRecoverable = 1024
 type Sync struct {
 	DataOnly bool // fdatasync
 
-	Loner     bool // it has Fx and Fw, no revoke and an open session: nobody else changes the objects
-	SetByHand bool // the size or times were changed by another call than a write
-	Lost      bool // a write has failed, so the objects may end before the size
-	Changing  bool // a call is changing the objects now, and may be punching a hole
-	TimesSet  bool // the times were set once, and a rank may then keep them
-	Flushes   int  // of the file that are not durable
+	Loner           bool // it has Fx and Fw, no revoke and an open session: nobody else changes the objects
+	ObjectsShowSize bool // only writes have changed the size and times, and none has failed
+	TimesSet        bool // the times were set once, and a rank may then keep them
+	Flushes         int  // of the file that are not durable
 }
 
 // Recoverable reports whether the rank could do without the flush.
 func (s Sync) Recoverable() bool {
-	sizeIsStored := s.Loner && !s.SetByHand && !s.Lost && !s.Changing
+	sizeIsStored := s.Loner && s.ObjectsShowSize
 	timesFollow := s.DataOnly || !s.TimesSet
 	return sizeIsStored && timesFollow && s.Flushes < maxRecoverable
 }

@@ -155,9 +155,9 @@ func (x List) Take(from uint64) (taken, rest List) {
 		n += len(e.Data)
 		if len(taken) > 0 {
 			p := &taken[len(taken)-1]
-			if p.End() == e.Off && len(p.Data)+len(e.Data) <= JoinMax && min(len(p.Data), len(e.Data)) < joinSmall {
+			if p.End() == e.Off && joins(len(p.Data), len(e.Data)) {
 				if !copied {
-					p.Data, copied = slices.Clip(p.Data), true
+					p.Data, copied = slices.Grow(slices.Clip(p.Data), x[j:].joinable(len(p.Data))), true
 				}
 				p.Data, p.seq = append(p.Data, e.Data...), min(p.seq, e.seq)
 				continue
@@ -173,6 +173,17 @@ func (x List) Take(from uint64) (taken, rest List) {
 	}
 	return taken, slices.Delete(x, i, j)
 }
+
+// joinable is how many of the first bytes may be joined to a neighbour of n bytes that precedes them.
+func (x List) joinable(n int) (more int) {
+	for i := 0; i < len(x) && (i == 0 || x[i-1].End() == x[i].Off) && joins(n+more, len(x[i].Data)); i++ {
+		more += len(x[i].Data)
+	}
+	return more
+}
+
+// joins reports whether neighbours of these sizes are worth a copy.
+func joins(a, b int) bool { return a+b <= JoinMax && min(a, b) < joinSmall }
 
 // Cover reports whether the lists together hold all of r.
 func Cover(r Range, lists ...List) bool {

@@ -20,13 +20,11 @@ func (f *Files) Fsync(o *op.Op, h *inode.Handle, dataOnly bool) error {
 
 func describeSync(in *inode.Inode, dataOnly bool) dirtystate.Sync {
 	return dirtystate.Sync{
-		DataOnly:  dataOnly,
-		Loner:     in.IsFile() && in.Holds(caps.FileExcl|caps.FileWr) && !in.Cap.Revoking() && in.At.IsOpen(),
-		SetByHand: in.AttrsSet(),
-		Lost:      in.Errors.Seq() != 0,
-		Changing:  in.Use.Writes() > 0,
-		TimesSet:  in.TimeSeq != 0,
-		Flushes:   in.Dirty.Flushes(),
+		DataOnly:        dataOnly,
+		Loner:           in.IsFile() && in.Holds(caps.FileExcl|caps.FileWr) && !in.Cap.Revoking() && in.At.IsOpen(),
+		ObjectsShowSize: in.ObjectsShowSize(),
+		TimesSet:        in.TimeSeq != 0,
+		Flushes:         in.Dirty.Flushes(),
 	}
 }
 

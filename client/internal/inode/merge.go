@@ -291,8 +291,11 @@ func (in *Inode) SaveSetAttrs() {
 	in.Save()
 }
 
-// AttrsSet reports whether such a change may not be durable.
-func (in *Inode) AttrsSet() bool { return in.attrsSet }
+// ObjectsShowSize reports whether a rank would find the size of what is stored in the file's objects.
+// It would not after such a change or a lost write, and a call in progress may be punching a hole.
+func (in *Inode) ObjectsShowSize() bool {
+	return !in.attrsSet && in.Errors.Seq() == 0 && in.Use.Writes() == 0
+}
 
 // LockMirror is where a successor finds the inode's file locks.
 func (in *Inode) LockMirror() heldlocks.Mirror {

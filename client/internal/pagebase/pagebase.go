@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"bytes"
+
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/internal/base/chain"
 )
@@ -37,6 +39,38 @@ type page struct {
 
 var buffers = sync.Pool{New: func() any { return new([PageSize]byte) }}
 
+// zeros is the base of all pages that were read as zeros, as those of a new file are. It never changes.
+var zeros = new([PageSize]byte)
+
+// set gives the page a base of data, followed by zeros.
+func (p *page) set(data []byte) {
+	if data = data[:min(len(data), PageSize)]; bytes.Equal(data, zeros[:len(data)]) {
+		p.free()
+		p.data = zeros
+		return
+	}
+	if p.data == nil || p.data == zeros {
+		p.data = buffers.Get().(*[PageSize]byte)
+	}
+	clear(p.data[copy(p.data[:], data):])
+}
+
+// patch changes a part of the base.
+func (p *page) patch(at uint64, part []byte) {
+	if p.data == zeros {
+		p.data = buffers.Get().(*[PageSize]byte)
+		clear(p.data[:])
+	}
+	copy(p.data[at:], part)
+}
+
+func (p *page) free() {
+	if p.data != nil && p.data != zeros {
+		buffers.Put(p.data)
+	}
+	p.data = nil
+}
+
 // Cache holds the bases of a mount's files in the order of their use. T identifies a file.
 type Cache[T any] struct {
 	pages, chunks atomic.Int64
@@ -45,7 +79,7 @@ type Cache[T any] struct {
 	lru chain.List[Chunk[T], *Chunk[T]]
 }
 
-// Bytes is the memory that the bases take.
+// Bytes is the memory that the bases take, or may take once they are all written to.
 func (c *Cache[T]) Bytes() int64 {
 	const chunkOverhead = 1280
 	return c.pages.Load()*PageSize + c.chunks.Load()*chunkOverhead
@@ -104,7 +138,7 @@ func (ch *Chunk[T]) Drop(clock uint64) {
 		case p.filled > clock:
 			empty = false
 		default:
-			buffers.Put(p.data)
+			p.free()
 			*p = page{}
 			f.cache.pages.Add(-1)
 		}
@@ -172,10 +206,9 @@ func (f *File[T]) fill(off uint64, data []byte, epoch Epoch) *page {
 	}
 	p := &ch.pages[off%ChunkSize/PageSize]
 	if p.data == nil {
-		p.data = buffers.Get().(*[PageSize]byte)
 		f.cache.pages.Add(1)
 	}
-	clear(p.data[copy(p.data[:], data):])
+	p.set(data)
 	*p = page{data: p.data, epoch: epoch, filled: f.clock}
 	return p
 }
@@ -206,7 +239,7 @@ func (f *File[T]) Write(off uint64, data []byte, epoch Epoch) {
 func (f *File[T]) WrittenBack(off uint64, data []byte) {
 	for at, part := range Split(off, data) {
 		if p := f.find(at); p != nil {
-			copy(p.data[at%PageSize:], part)
+			p.patch(at%PageSize, part)
 		}
 	}
 }

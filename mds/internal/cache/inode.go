@@ -54,6 +54,7 @@ type Inode struct {
 // File is the state that only inodes in use have.
 type File struct {
 	RangePos   journal.Pos // of the entry with the latest write range; 0: the create, which may reply early
+	Appends    AppendRun
 	Opens      []WaitingOpen
 	LonerAt    int64 // when time alone changes the ideal loner; 0: never
 	NextHoldAt int64 // no stat holds its attributes before then
@@ -64,6 +65,12 @@ type File struct {
 	SoleLocker uint64 // the client that has made all lock requests since one that found no locks; or 0
 
 	remotes []*Dentry // the cached remote dentries that point to the inode
+}
+
+// AppendRun is the latest run of journal entries of a file that only flush appends.
+type AppendRun struct {
+	Before journal.Pos // the file's stamp before the first
+	Last   journal.Pos // of the last; the run has ended if the stamp is another
 }
 
 // WaitingOpen is an open that waits for caps.

@@ -223,6 +223,9 @@ func (c *Caps) Send(s *sessions.Session, in *cache.Inode, rec *caps.Record, op w
 		showInline(in, &m.Stat)
 	}
 	stamp := c.fillStat(in, s, &m.Stat, gain.Has(caps.XattrShared))
+	if in.IsReg() && gain.Has(caps.FileExcl) {
+		stamp = min(stamp, turnStamp(in))
+	}
 	c.Sessions.Send(s, max(stamp, rangeStamp(in, m.Stat.Cap)), 0, m)
 }
 

@@ -169,15 +169,22 @@ func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
 		v.Ctime = wire.MaxTime(v.Ctime, m.Attr.Ctime)
 	}
 	v.Sparse = v.Sparse || m.Set&wire.SetSparse != 0
-	PruneRanges(in)
+	turns, before := takesTurns(in, m), turnStamp(in)
+	if !turns {
+		PruneRanges(in)
+	}
 	e := c.Updates.Begin()
 	if m.Set&(wire.SetSize|wire.SetMtime|wire.SetCtime) != 0 {
 		e.AddEdit(in)
 	} else {
 		e.AddInode(in)
 	}
-	if pos := c.Sessions.Commit(e, s, m.FlushTid, v.Ino, 0); s.Hurries() {
+	pos := c.Sessions.Commit(e, s, m.FlushTid, v.Ino, 0)
+	if s.Hurries() {
 		c.Log.Defer(pos)
+	}
+	if turns {
+		in.EnsureFile().Appends = cache.AppendRun{Before: before, Last: pos}
 	}
 }
 
