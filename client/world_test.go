@@ -295,6 +295,8 @@ func (w *world) command(cmd scene.Command) {
 		})
 	case "fsync":
 		w.call(arg(0), cmd, func(k *Caller) string { return result(c.Fsync(k, file(1)), "done") })
+	case "fdatasync":
+		w.call(arg(0), cmd, func(k *Caller) string { return result(c.Fdatasync(k, file(1)), "done") })
 	case "close":
 		f := file(1)
 		delete(w.files, arg(1))

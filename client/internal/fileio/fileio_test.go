@@ -37,7 +37,7 @@ func read(w *ct.World, h *inode.Handle, off uint64, n int) *ct.Operation {
 }
 
 func fsync(w *ct.World, h *inode.Handle) *ct.Operation {
-	return w.Go(h.Inode, func(o *op.Op) error { return w.Files.Fsync(o, h) })
+	return w.Go(h.Inode, func(o *op.Op) error { return w.Files.Fsync(o, h, false) })
 }
 
 func TestWriteWaitsForTheOSDsOnlyWithoutFb(t *testing.T) {
@@ -85,8 +85,10 @@ func TestFsyncStoresDataThenSizeAndReportsALossOnce(t *testing.T) {
 			ct.None[*wire.CapUpdate](w)
 			w.Objects.Errno = errno
 			release()
-			x.Waits()
-			w.Deliver(0, &wire.Safe{Tid: ct.One[*wire.CapUpdate](w).FlushTid})
+			if want != nil { // the objects then do not show the size
+				x.Waits()
+				w.Deliver(0, &wire.Safe{Tid: ct.One[*wire.CapUpdate](w).FlushTid})
+			}
 			x.Ends(want)
 			fsync(w, h).Ends(nil)
 		})
@@ -126,5 +128,20 @@ func TestPunchedHoleIsFoundCountedAndCopied(t *testing.T) {
 		w.Write(to, "x", 0).Ends(nil)
 		holeAndData(w, to)
 		w.Noted("hole 3, data 35, 8 in use", "hole 4, data 36, 9 in use")
+	})
+}
+
+// Otherwise the writer would stand still at the end of each range, behind its own data.
+func TestAStreamAsksForItsRangeAhead(t *testing.T) {
+	run(t, ct.Sole, func(w *ct.World, h *inode.Handle) {
+		const written = 2 << 20
+		h.Inode.Layout.ObjectSize, h.Inode.Layout.StripeUnit = 4<<20, 4<<20
+		w.Data.Budget.Max = 1 << 30
+		granted := h.Inode.Cap.MaxSize()
+		w.Write(h, strings.Repeat("x", written), 0).Ends(nil)
+		w.Write(h, "more", written).Ends(nil)
+		if asked := ct.One[*wire.CapUpdate](w).WantMax; asked <= granted {
+			t.Errorf("it asks for %d bytes, and has %d", asked, granted)
+		}
 	})
 }

@@ -3,6 +3,8 @@ package issuer
 import (
 	"slices"
 
+	"math"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -61,8 +63,18 @@ func (c *Caps) Shed(s *sessions.Session, m *wire.SessionResume) {
 	})
 }
 
+// deadProcess takes the place of a session in the ranges of its process that has crashed.
+const deadProcess = math.MaxUint64
+
+// probeAfterCrash recovers the size of a file that the last process could write. The session lives on,
+// so the range is journaled as that of a dead one. A successor of this rank then repeats the probe.
 func (c *Caps) probeAfterCrash(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.SessionResume) {
-	if !m.Clean && in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
-		c.Sizes.probe(in)
+	if m.Clean || !in.IsReg() || rec.MaxSize == 0 || RangeEnd(in, s) == 0 {
+		return
 	}
+	ranges := slices.Clone(in.Rec.Ranges)
+	ranges[rangeIndex(in, s)].Session = deadProcess
+	in.Rec.Ranges = ranges
+	c.Updates.SubmitInode(in)
+	c.Sizes.probe(in)
 }
