@@ -157,7 +157,7 @@ func (s *sizeStore) Submit(t *osd.Txn, done func(error)) {
 		if slices.ContainsFunc(o.Muts, func(m wire.ObjOp) bool { return m.Kind == wire.ObjWrite }) {
 			size := w.objectBytes
 			if holdsShards(t.PG) {
-				size = code.ShardBytes(size)
+				size = uint64(len(o.Muts[0].Data)) // it may be one of several steps
 			}
 			// The store writes new blocks one after the other.
 			s.committedAt = max(s.committedAt, s.n.disk.serve(w.now, extent{"", s.n.written, size}))

@@ -255,8 +255,8 @@ func (c *Collection) ReadAll(name string, dst []byte) ([]wire.Extent, error) {
 	c.Prefetch(name)
 	extents := c.store.Extents(c.pg, name)
 	for _, e := range extents {
-		for off, end := e.Off, min(e.Off+e.Len, uint64(len(dst))); off < end; off += readBytes {
-			if _, err := c.store.Read(c.pg, name, off, dst[off:min(off+readBytes, end)]); err != nil {
+		for off, end := e.Off, min(e.Off+e.Len, uint64(len(dst))); off < end; off += encodeReadBytes {
+			if _, err := c.store.Read(c.pg, name, off, dst[off:min(off+encodeReadBytes, end)]); err != nil {
 				return nil, err
 			}
 		}

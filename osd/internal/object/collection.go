@@ -56,7 +56,9 @@ func (k BadKey) Error() string { return fmt.Sprintf("omap key %q cannot be read"
 // Background jobs read in small requests, so that clients' requests can pass between them.
 const (
 	readBytes = 256 << 10
-	scanKeys  = 1024
+	// encodeReadBytes is less, because encoding goes on for as long as data arrives.
+	encodeReadBytes = 64 << 10
+	scanKeys        = 1024
 )
 
 // Collection is the objects of one PG in the local store. Its methods may also be called outside

@@ -7,7 +7,11 @@
 //	Lane.Read, Lane.Write ──▶ queue by class ──▶ Dispatch ──▶ outside the core ──▶ back in the core
 package sched
 
-import "github.com/capstan-fs/capstan/osd/internal/env"
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/osd/internal/env"
+)
 
 // Class is a kind of background work.
 type Class uint8
@@ -35,6 +39,7 @@ type Scheduler struct {
 	outside Outside
 	pace    pace
 	copies  byteLimit
+	steps   steps
 
 	queues [Urgent][]job // a PG has at most a chunk's repairs in each
 	used   [Urgent]int64 // disk time divided by weight
@@ -45,6 +50,7 @@ type job struct {
 	lane       *Lane
 	generation uint64
 	writes     bool
+	continues  bool // it goes ahead of the other jobs of its class
 	work, then func()
 }
 
@@ -65,6 +71,17 @@ func (s *Scheduler) ClientIO(kind IO, since int64) {
 	s.ClientOp() // a member hears of clients only by their writes
 	s.pace.sample(kind, since, s.env.Now)
 }
+
+// StepBytes is how many of these bytes one job should write. Stepped must follow.
+func (s *Scheduler) StepBytes(all int) int {
+	if s.pace.idle(s.env.Now) {
+		return all
+	}
+	return s.steps.bytes(all)
+}
+
+// Stepped records that such a write, begun at since, is durable.
+func (s *Scheduler) Stepped(bytes int, since int64) { s.steps.wrote(bytes, s.env.Now-since) }
 
 // Dispatch starts the jobs that the disk has room for. It is called after each batch of events.
 func (s *Scheduler) Dispatch() {
@@ -104,7 +121,11 @@ func (s *Scheduler) submit(class Class, j job) {
 	if len(s.queues[class]) == 0 { // a class saves nothing up while it is idle
 		s.used[class] = max(s.used[class], s.clock)
 	}
-	s.queues[class] = append(s.queues[class], j)
+	if j.continues {
+		s.queues[class] = slices.Insert(s.queues[class], 0, j)
+	} else {
+		s.queues[class] = append(s.queues[class], j)
+	}
 }
 
 func (s *Scheduler) start(class Class, j job) {
@@ -165,6 +186,11 @@ func (l *Lane) Read(class Class, work, then func()) {
 // Write is Read for a job whose then submits transactions. It lasts until those are durable.
 func (l *Lane) Write(class Class, work, then func()) {
 	l.s.submit(class, job{lane: l, generation: l.generation, writes: true, work: work, then: then})
+}
+
+// WriteOn is Write for the next step of some work, which ends before other work of its class begins.
+func (l *Lane) WriteOn(class Class, work, then func()) {
+	l.s.submit(class, job{lane: l, generation: l.generation, writes: true, continues: true, work: work, then: then})
 }
 
 // Copied counts bytes that were sent to a learner against the copy rate.

@@ -117,3 +117,23 @@ func TestBackgroundWorkIsNotStarved(t *testing.T) {
 		t.Errorf("background work got %.2f of the time", share)
 	}
 }
+
+func TestStepsShrinkWhileTheTransferTakesMostOfTheirTime(t *testing.T) {
+	for name, disk := range map[string]struct {
+		fixedNs, byteNs int64
+		want            int
+	}{
+		"a hard disk":   {8e6, 5, 1 << 20},
+		"a slow volume": {1e6, 40, 64 << 10},
+		"an SSD":        {200e3, 2, 128 << 10},
+	} {
+		var s steps
+		for range 100 {
+			n := s.bytes(4 << 20)
+			s.wrote(n, disk.fixedNs+int64(n)*disk.byteNs)
+		}
+		if got := s.bytes(4 << 20); got != disk.want {
+			t.Errorf("%s: steps of %d bytes", name, got)
+		}
+	}
+}

@@ -139,48 +139,6 @@ func (h *Holder) admit(r request, l *load, bytes uint64) func(wire.ShardStatus, 
 	}
 }
 
-// OnPut stores a shard.
-func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []uint32) {
-	class, l, began := sched.CopyWrite, &h.background, h.env.Now
-	if m.ForClient {
-		class, l = sched.Urgent, &h.writes
-		h.Disk.ClientOp()
-	}
-	answer := h.admit(request{from, m.Seq}, l, uint64(len(data)))
-	if answer == nil {
-		return
-	}
-	pg, name, intact := PG(m.Pool), Name(m.Shard), false
-	h.lane.Write(class, func() {
-		h.Store.AwaitRoom()
-		h.Store.Prefetch(pg, name, nil)
-		intact = crc32.Checksum(data, castagnoli) == m.CRC
-	}, func() {
-		steps := []wire.ObjOp{
-			{Kind: wire.ObjWrite, Data: data, DataLen: uint32(len(data))},
-			{Kind: wire.ObjSetXattr, Key: crcXattr, Data: binary.LittleEndian.AppendUint32(nil, m.CRC), DataLen: 4},
-		}
-		wire.CutSums(steps[:1], 0, sums)
-		crc, exists := h.storedCRC(pg, name)
-		wellFormed := intact && len(data) > 0 && len(data) <= wire.MaxObjectBytes
-		differs := exists && crc != m.CRC // EC1
-		misdirected := m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool)
-		if !wellFormed || differs || misdirected || !h.TakeSpace(object.Growth(steps), m.ForClient) {
-			answer(wire.ShardRefused, 0, nil)
-			return
-		}
-		h.sweeper.add(m.Pool)
-		h.submit(m.Pool, []object.Change{{Name: name, Version: m.Shard.ID, Replace: true, Muts: steps}})
-		stored := func() {
-			if m.ForClient {
-				h.Disk.ClientIO(sched.Commit, began)
-			}
-			h.env.Out.Free(data)
-		}
-		h.ackPut(stored, func() { answer(wire.ShardOK, m.CRC, nil) })
-	})
-}
-
 // ackWhenDurable calls stored and then ack, once the last transaction is durable (EC2).
 func (h *Holder) ackWhenDurable(stored, ack func()) {
 	h.whenStored(func() {
