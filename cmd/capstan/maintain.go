@@ -88,6 +88,7 @@ func okToStopCmd() *cobra.Command {
 	cmd := v.command(&cobra.Command{Use: "ok-to-stop [NAME]…", Short: "Check that the cluster keeps working without servers",
 		Long: `Checks that the monitors keep their quorum, every PG stays writable and each rank
 has a standby while all the named servers are stopped. The default is this host.
+Erasure-coded data must keep enough shards too.
 
 Exit status: 0 safe, 1 not safe, 2 unknown.`})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

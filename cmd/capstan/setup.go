@@ -92,6 +92,8 @@ func serverCmd() *cobra.Command {
 	cmd.Flags().StringArrayVar(&o.OSDDBs, "osd-db", nil, osdDBHelp)
 	cmd.Flags().StringArrayVar(&o.ForgetOSDs, "forget-osd", nil, "`directory` or block device to stop using; its data stays")
 	o.Settings.Flags(cmd.Flags(), "osd_size", "log_level", "metrics_listen")
+	size := cmd.Flags().Lookup("osd-size")
+	size.Usage, size.DefValue = "`size` of each OSD (default: 90 % of its file system)", ""
 	return cmd
 }
 

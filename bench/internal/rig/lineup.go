@@ -30,6 +30,7 @@ func SetupLineup(defaultPeers string) Lineup {
 	list := flag.String("peers", defaultPeers, `what to measure; ratios are the first divided by each other
   capstan, capstan-tls      the working tree, open or with dev up --secure
   ceph, moosefs, loopback   see bench/peers
+  local                     the local disk
   PATH or REVISION          another capstan binary, or a git revision to build
 `)
 	rounds := Count("rounds", 3, "runs of each peer, each on a new cluster, in an order that reverses every round")
@@ -90,7 +91,7 @@ func (l Lineup) Report(write func(io.Writer) error) {
 func (l Lineup) open(i int) Peer {
 	Must(errors.Join(os.Setenv("PEER", l.Names[i]), os.Setenv("BINARY", l.File(i, ".bin"))))
 	script := "capstan"
-	if slices.Contains([]string{"ceph", "moosefs", "loopback"}, l.Names[i]) {
+	if slices.Contains([]string{"ceph", "moosefs", "loopback", "local"}, l.Names[i]) {
 		script = l.Names[i]
 	}
 	return NewPeer(script, l.Out+"/running")
@@ -99,7 +100,7 @@ func (l Lineup) open(i int) Peer {
 func buildPeer(peer, binary string) {
 	Must(os.RemoveAll(binary))
 	switch info, err := os.Stat(peer); {
-	case peer == "ceph" || peer == "moosefs":
+	case peer == "ceph" || peer == "moosefs" || peer == "local":
 	case peer == "capstan" || peer == "capstan-tls":
 		Build(Source(), "./cmd/capstan", binary)
 	case peer == "loopback":

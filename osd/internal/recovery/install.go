@@ -18,11 +18,11 @@ type heldCopy struct {
 
 func isPart(m *wire.CopyObj) bool { return m.More || m.After != "" }
 
-func (l *Learner) holds(name string) bool {
+func (l *Learner) copyWaits(name string) bool {
 	return slices.ContainsFunc(l.held, func(h heldCopy) bool { return h.msg.Object.Name == name })
 }
 
-func (l *Learner) holdsPart() bool {
+func (l *Learner) partWaits() bool {
 	return slices.ContainsFunc(l.held, func(h heldCopy) bool { return isPart(h.msg) })
 }
 
@@ -38,7 +38,7 @@ func (l *Learner) OnCopy(from wire.OSDID, m *wire.CopyObj, data []byte, sums []u
 	need, missing := l.missing[c.Name]
 	switch {
 	case s.primary || !isPart(m) && !m.At.Less(need):
-		l.hold(m, sums)
+		l.queueCopy(m, sums)
 	case missing:
 		l.primaryOnly[c.Name] = true
 	}
@@ -48,7 +48,7 @@ func (l *Learner) OnCopy(from wire.OSDID, m *wire.CopyObj, data []byte, sums []u
 	l.next()
 }
 
-func (l *Learner) hold(m *wire.CopyObj, sums []uint32) {
+func (l *Learner) queueCopy(m *wire.CopyObj, sums []uint32) {
 	l.copySize = max(copyBytes(m), l.copySize-l.copySize/8, 1)
 	l.held = append(l.held, heldCopy{m, sums})
 	l.Window.held += copyBytes(m)
@@ -82,7 +82,7 @@ func (l *Learner) scheduleInstall() {
 func (l *Learner) BeforeEntries(entries []wire.ReplEntry) {
 	for i := 0; i < len(entries) && len(l.held) > 0; i++ {
 		e, err := pglog.Decode(entries[i].Rec)
-		if err == nil && l.holds(e.Object) {
+		if err == nil && l.copyWaits(e.Object) {
 			l.installHeld(len(l.held))
 			l.next()
 		}

@@ -63,14 +63,14 @@ func (l *Learner) supplier(id wire.OSDID) *supplier {
 // mayAsk reports whether a supplier may get a request for whole objects. The primary gets none while an
 // object comes in parts, because a second such object would displace it.
 func (l *Learner) mayAsk(s *supplier) bool {
-	sendsParts := s.primary && (l.partial != nil || l.holdsPart())
+	sendsParts := s.primary && (l.partial != nil || l.partWaits())
 	return len(s.awaited) == 0 && l.env.Now >= s.restsUntil && !sendsParts
 }
 
 // coming reports whether a copy of an object is requested, or waits to be installed.
 func (l *Learner) coming(name string) bool {
 	awaits := func(s *supplier) bool { return slices.Contains(s.awaited, name) }
-	return slices.ContainsFunc(l.suppliers, awaits) || l.holds(name) || l.partial != nil && l.partial.name == name
+	return slices.ContainsFunc(l.suppliers, awaits) || l.copyWaits(name) || l.partial != nil && l.partial.name == name
 }
 
 // unordered is the number of missing objects of which no copy is coming, or a little less.

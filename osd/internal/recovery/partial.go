@@ -73,7 +73,7 @@ func (l *Learner) applyToPartial(e *pglog.Entry, t *pglog.Txn) {
 // nextPart continues the partial object, if there is one.
 func (l *Learner) nextPart() {
 	switch primary, x := l.suppliers[0], l.partial; {
-	case x == nil || l.holdsPart():
+	case x == nil || l.partWaits():
 	case !x.all:
 		if len(primary.awaited) == 0 && l.env.Now >= primary.restsUntil {
 			l.request(primary, []string{x.name}, x.after)
