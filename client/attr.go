@@ -147,6 +147,11 @@ func (c *Client) changeXattr(k *Caller, r *wire.Request) error {
 		defer o.End()
 		return c.snaps.SetSchedule(o, r.Ino, r.Xval)
 	}
+	if snapview.IsSnapDir(r.Ino) && r.Xname == wire.SnapGroupXattr && r.Op == wire.OpSetxattr {
+		o := c.env.Begin(k)
+		defer o.End()
+		return c.snaps.CreateGroup(o, r.Ino, r.Xval)
+	}
 	if InSnapshot(snapview.Live(r.Ino)) && r.Xname == wire.SnapProtectedXattr {
 		o := c.env.Begin(k)
 		defer o.End()

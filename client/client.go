@@ -139,6 +139,9 @@ func (c *Client) SetRoot(k *Caller, path string) error {
 	if slices.Contains(names, "..") {
 		return syscall.EINVAL
 	}
+	if ref, isRef := wire.ParseSnapRef("/" + strings.Join(names, "/")); isRef {
+		return c.enterSnapshot(k, ref)
+	}
 	ino := wire.RootIno
 	for i, name := range names {
 		e, err := c.Lookup(k, ino, name)

@@ -79,6 +79,14 @@ func (c *Client) enterSnapshots(k *Caller, names []string) error {
 	return nil
 }
 
+// enterSnapshot makes the root of a snapshot that of the mount.
+func (c *Client) enterSnapshot(k *Caller, ref wire.SnapRef) (err error) {
+	o := c.env.Begin(k)
+	defer o.End()
+	c.snaps.Top, err = c.snaps.Referenced(o, ref)
+	return err
+}
+
 // ReadOnly reports whether the root of the mount lies in a snapshot.
 func (c *Client) ReadOnly() bool { return c.snaps.Top.Live != 0 }
 

@@ -223,11 +223,14 @@ const (
 	OpClone // Ino = an empty file; Origins, Layout, Attr.Size, and the times and SetSparse of a setattr
 
 	OpSnapEdit // takes Request.Snap: Dir, ID, and Protect or Clone
+	// OpSnapGroup is OpSnapCreate with SnapRequest.Group. An older rank would ignore that field.
+	OpSnapGroup
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
-	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit"}
+	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit",
+	"snap-group"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {

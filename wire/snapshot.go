@@ -191,6 +191,8 @@ type SnapRequest struct {
 
 	Schedules bool `wire:"optional,4"` // in a listing: reply with those of the inodes after Other instead
 	Owners    bool `wire:"optional,4"` // in a read: include SnapSettings.Owners
+
+	Group []Ino `wire:"optional,4"` // in a create: more roots, of which all or none get the snapshot
 }
 
 // MaxSnapLeaseMs limits SnapRequest.LeaseMs.
@@ -372,11 +374,11 @@ func (*SnapAnswer) WireType() Type { return TSnapAnswer }
 func (*SnapLock) WireType() Type { return TSnapLock }
 
 // OnSnapshots reports whether the operation takes a SnapRequest.
-func (o Op) OnSnapshots() bool { return o >= OpSnapList && o <= OpSnapRead || o == OpSnapEdit }
+func (o Op) OnSnapshots() bool { return o == OpSnapList || o == OpSnapRead || o.ChangesSnapshots() }
 
 // ChangesSnapshots reports whether it needs a key that MaySnapshot.
 func (o Op) ChangesSnapshots() bool {
-	return o >= OpSnapCreate && o <= OpSnapSchedule || o == OpSnapEdit
+	return o >= OpSnapCreate && o <= OpSnapSchedule || o == OpSnapEdit || o == OpSnapGroup
 }
 
 // MaySnapshot reports whether the key may take and delete snapshots. id may be nil.

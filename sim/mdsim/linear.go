@@ -387,7 +387,7 @@ func (s *search) step(o *op) bool {
 	case wire.OpGetattr:
 		return s.alive(o, r) && (r.errno != 0 || s.shows(o.i, r))
 	case wire.OpSnapCreate:
-		return s.isTree(o.i, r.tree)
+		return s.showsRoots(o)
 	case wire.OpOpen:
 		return s.alive(o, r)
 	case wire.OpGetvxattr:

@@ -56,6 +56,8 @@ type record struct {
 	maybe   bool // its client is gone: it happened or not
 	void    bool // it says nothing any more
 	tree    tree // of a snapshot
+
+	group []wire.Ino // the other roots of a snapshot
 }
 
 func (r *record) changes() bool { return r.op.Mutates() && r.op != wire.OpSetxattr }

@@ -2,6 +2,7 @@ package mdsim
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -12,12 +13,14 @@ import (
 )
 
 // snapshots takes and deletes them beside the other work. Each is read at once, and enters the history
-// as one read of a whole tree (SN1). It is read again before its deletion (SN2 to SN5).
+// as one read of all trees of its group (SN1, SN10). It is read again before its deletion (SN2 to SN5).
 type snapshots struct {
 	roots map[wire.Ino]bool // that were asked for
 	live  []taken
 	asker *client // whose request is under way
 	ended bool
+
+	groups map[uint64]int // the size of each whose snapshots nobody has deleted, by nonce
 }
 
 type taken struct {
@@ -36,7 +39,7 @@ type treeNode struct {
 func (s *snapshots) idle() bool { return s.asker == nil || s.asker.dead }
 
 func (w *World) beginSnapshots() {
-	w.snaps.roots = map[wire.Ino]bool{}
+	w.snaps.roots, w.snaps.groups = map[wire.Ino]bool{}, map[uint64]int{}
 	w.mon.now(&mon.AllowSnapshots{OSDEpoch: w.mon.state.OSD.Epoch, FSEpoch: w.mon.state.FS.Epoch})
 	w.snapshotLater()
 }
@@ -59,6 +62,7 @@ func (w *World) changeSnapshots(c *client) {
 	if len(s.live) > 2 && w.dice(0.4) {
 		w.checkSnapshots()
 		i := w.rng.IntN(len(s.live))
+		delete(s.groups, s.live[i].Nonce)
 		c.deleteSnapshot(s.live[i].Snapshot, func(*record) { s.asker = nil })
 		s.live = slices.Delete(s.live, i, i+1)
 		return
@@ -71,24 +75,70 @@ func (w *World) changeSnapshots(c *client) {
 	case len(dirs) > 0:
 		root = dirs[w.rng.IntN(len(dirs))].ino
 	}
-	s.roots[root] = true
-	rec := c.note(record{op: wire.OpSnapCreate, ino: root})
-	r := &wire.SnapRequest{Dir: root, Name: fmt.Sprint(rec.call), Nonce: uint64(rec.call)}
-	c.start(&wire.Request{Op: wire.OpSnapCreate, Snap: r}, rec, func(m *wire.Reply) {
+	r := &wire.SnapRequest{Dir: root}
+	for len(dirs) > 0 && w.dice(0.4) {
+		if other := dirs[w.rng.IntN(len(dirs))].ino; !slices.Contains(r.Roots(), other) {
+			r.Group = append(r.Group, other)
+		}
+	}
+	w.takeSnapshots(c, r)
+}
+
+// takeSnapshots completes and sends a request that has only its roots.
+func (w *World) takeSnapshots(c *client, r *wire.SnapRequest) {
+	s, code := &w.snaps, wire.OpSnapCreate
+	if len(r.Group) > 0 {
+		code = wire.OpSnapGroup
+	}
+	for _, root := range r.Roots() {
+		s.roots[root] = true
+	}
+	rec := c.note(record{op: wire.OpSnapCreate, ino: r.Dir, group: r.Group})
+	r.Name, r.Nonce = fmt.Sprint(rec.call), uint64(rec.call)
+	s.groups[r.Nonce] = len(r.Roots())
+	c.start(&wire.Request{Op: code, Snap: r}, rec, func(m *wire.Reply) {
 		s.asker = nil
 		switch {
 		case m == nil || errno(m.Errno) == eSTALE || errno(m.Errno) == eBUSY || w.refusedForDamage(m):
-		case m.Errno != 0:
-			w.fail("errno %d answers %v", m.Errno, rec)
+		case m.Errno != 0 || len(m.Snap.Snapshots) != len(r.Roots()):
+			w.fail("errno %d and %+v answer %v", m.Errno, m.Snap, rec)
 		default:
-			row := m.Snap.Snapshots[0]
-			rec.ret, rec.until, rec.tree = w.tick(), w.now, w.readTree(w.snapshotTable(), row)
-			s.live = append(s.live, taken{row, rec.tree})
-			w.checkWriters(row.ID, rec.tree)
-			w.res.Snapshots++
-			w.say("snapshot %d of %v: %v", row.ID, root, rec.tree)
+			rec.ret, rec.until, rec.tree = w.tick(), w.now, tree{}
+			for _, row := range m.Snap.Snapshots {
+				w.addSnapshot(row, rec.tree)
+			}
 		}
 	})
+}
+
+// addSnapshot reads a new one, and adds its inodes to those of its group.
+func (w *World) addSnapshot(row wire.Snapshot, group tree) {
+	t := w.readTree(w.snapshotTable(), row)
+	for _, ino := range slices.Sorted(maps.Keys(t)) {
+		if other, shared := group[ino]; shared && !reflect.DeepEqual(other, t[ino]) {
+			w.fail("SN10: %v is %v in snapshot %d, and %v in another of its group", ino, t[ino], row.ID, other)
+		}
+		group[ino] = t[ino]
+	}
+	w.snaps.live = append(w.snaps.live, taken{row, t})
+	w.checkWriters(row.ID, t)
+	w.res.Snapshots++
+	w.say("snapshot %d of %v: %v", row.ID, row.Root, t)
+}
+
+// checkGroups wants all or none of a group to exist, whether its request was answered or not (SN10).
+func (w *World) checkGroups(table *mds.Snapshots) {
+	live := map[uint64]int{}
+	for _, row := range table.Rows() {
+		if row.State == wire.SnapLive {
+			live[row.Nonce]++
+		}
+	}
+	for _, nonce := range slices.Sorted(maps.Keys(live)) {
+		if size, whole := w.snaps.groups[nonce]; whole && live[nonce] != size {
+			w.fail("SN10: %d of the %d snapshots named %d exist", live[nonce], size, nonce)
+		}
+	}
 }
 
 // checkWriters wants all who may write to a file of a new snapshot to name it (SN6). The clients write
@@ -150,6 +200,7 @@ func (w *World) readTree(table *mds.Snapshots, row wire.Snapshot) tree {
 
 func (w *World) checkSnapshots() {
 	table, previous := w.snapshotTable(), map[wire.Ino]taken{}
+	w.checkGroups(table)
 	for _, s := range w.snaps.live {
 		if now := w.readTree(table, s.Snapshot); !reflect.DeepEqual(now, s.tree) {
 			w.fail("snapshot %d of %v has changed from\n%v to\n%v", s.ID, s.Root, s.tree, now)
@@ -194,6 +245,16 @@ func (w *World) endSnapshots() {
 		w.await("a deletion", func(k func(*record)) { c.deleteSnapshot(*row, k) })
 	}
 	w.snaps.ended = true
+}
+
+// showsRoots reports whether the snapshots of a request all show the present state.
+func (s *search) showsRoots(o *op) bool {
+	for _, root := range o.rec.group {
+		if i := slices.Index(s.inos, root); i >= 0 && !s.isTree(int32(i), o.rec.tree) {
+			return false
+		}
+	}
+	return s.isTree(o.i, o.rec.tree)
 }
 
 // isTree reports whether a snapshot shows the present state at and below inode i.

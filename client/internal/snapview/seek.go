@@ -69,17 +69,14 @@ type search struct {
 
 // run returns the node with one more reference, or nil.
 func (s *search) run(o *op.Op) (*node, error) {
-	release, err := s.find(o, s.Root)
-	if err != nil {
-		return nil, err
+	if s.Top.Live == 0 { // else isBelowTop decides, and the key may reach no live directory
+		release, err := s.find(o, s.Root)
+		if err != nil {
+			return nil, err
+		}
+		defer o.Unlocked(release)
 	}
-	defer o.Unlocked(release)
-	until := s.trustFrom()
-	m, err := s.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: s.Root, ID: s.ID})
-	if err != nil || len(m.Snapshots) == 0 {
-		return nil, err
-	}
-	root, err := s.rootOf(o, m.Snapshots[0], until)
+	root, err := s.rootByID(o, wire.SnapRef{Root: s.Root, ID: s.ID})
 	if err != nil {
 		return nil, err
 	}

@@ -2,9 +2,11 @@ package snapview
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"time"
 
@@ -123,16 +125,55 @@ func (v *View) change(o *op.Op, code wire.Op, r wire.SnapRequest) (*wire.SnapRep
 	return v.Ask(o, code, r)
 }
 
+// nonce is the same for a successor process that repeats the kernel's request.
+func (v *View) nonce(o *op.Op) uint64 {
+	if o.Request != 0 {
+		return (v.Sessions.Instance.Nonce + o.Request<<1) | 1
+	}
+	return rand.Uint64() | 1
+}
+
 // Create takes a snapshot.
 func (v *View) Create(o *op.Op, snapDir wire.Ino, name string) (inode.Entry, error) {
-	nonce := rand.Uint64()
-	if o.Request != 0 { // the same for a successor process that repeats the kernel's request
-		nonce = v.Sessions.Instance.Nonce + o.Request<<1
-	}
-	if _, err := v.change(o, wire.OpSnapCreate, wire.SnapRequest{Dir: Live(snapDir), Name: name, Nonce: nonce | 1}); err != nil {
+	if _, err := v.change(o, wire.OpSnapCreate, wire.SnapRequest{Dir: Live(snapDir), Name: name, Nonce: v.nonce(o)}); err != nil {
 		return inode.Entry{}, err
 	}
 	return v.Lookup(o, snapDir, name)
+}
+
+// CreateGroup takes the snapshots that a wire.SnapGroupValue describes. The client must have their
+// directories cached.
+func (v *View) CreateGroup(o *op.Op, snapDir wire.Ino, value []byte) error {
+	name, others, ok := wire.ParseSnapGroupValue(value)
+	r := wire.SnapRequest{Dir: Live(snapDir), Name: name, Nonce: v.nonce(o), Group: others}
+	if !ok || r.Roots() == nil || slices.ContainsFunc(others, snapio.InSnapshot) {
+		return syscall.EINVAL
+	}
+	for _, dir := range others {
+		if err := v.CheckOwner(o, dir); err != nil {
+			return err
+		}
+	}
+	_, err := v.change(o, wire.OpSnapGroup, r)
+	return err
+}
+
+// Referenced returns the root of a snapshot, with a reference. It needs no access to the live directory.
+func (v *View) Referenced(o *op.Op, ref wire.SnapRef) (Top, error) {
+	n, err := v.rootByID(o, ref)
+	if err != nil {
+		return Top{}, err
+	}
+	return Top{Ino: n.id, Live: ref.Root}, nil
+}
+
+func (v *View) rootByID(o *op.Op, ref wire.SnapRef) (*node, error) {
+	until := v.trustFrom()
+	m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: ref.Root, ID: ref.ID})
+	if err != nil || len(m.Snapshots) == 0 {
+		return nil, cmp.Or(err, error(syscall.ENOENT))
+	}
+	return v.rootOf(o, m.Snapshots[0], until)
 }
 
 // Remove deletes one.

@@ -220,7 +220,7 @@ func (v *View) finish(o *op.Op, cl *request.Call) (*wire.SnapReply, error) {
 		return cl.Reply.Snap, nil
 	case errno == syscall.ENOSYS && cl.Req.Op == wire.OpSnapList:
 		return &wire.SnapReply{}, nil
-	case errno == syscall.ENOSYS && cl.Req.Op == wire.OpSnapEdit:
+	case errno == syscall.ENOSYS && (cl.Req.Op == wire.OpSnapEdit || cl.Req.Op == wire.OpSnapGroup):
 		return nil, errNeedsLevel4
 	case errno == syscall.ENOSYS:
 		err = fmt.Errorf("snapshots need version 0.3.0: upgrade the MDS of rank 0: %w", syscall.EOPNOTSUPP)

@@ -23,11 +23,13 @@ type Policy struct {
 	Scope      Scope
 	readOnly   bool
 	rootSquash bool
+	snapshot   wire.SnapRef
 }
 
 // For returns the policy of a restricted key.
 func For(id *wire.Identity) *Policy {
-	return &Policy{Scope: ParseScope(id.Path), readOnly: id.ReadOnly, rootSquash: id.RootSquash}
+	snapshot, _ := wire.ParseSnapRef(id.Path)
+	return &Policy{Scope: ParseScope(id.Path), readOnly: id.ReadOnly, rootSquash: id.RootSquash, snapshot: snapshot}
 }
 
 // HasPath reports whether the key is limited to a directory. p may be nil.

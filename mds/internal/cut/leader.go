@@ -33,10 +33,10 @@ type Leader struct {
 	moved    bool
 }
 
-// Outcome is what became of one snapshot of a cut.
+// Outcome is what became of one group of snapshots in a cut.
 type Outcome struct {
-	Row    wire.Snapshot // live, or deleted or being trimmed for the following reason
-	Errno  errno.Code    // EAGAIN: another attempt may succeed
+	Rows   []wire.Snapshot // all live, or all deleted or being trimmed for the following reason
+	Errno  errno.Code      // EAGAIN: another attempt may succeed
 	Reason string
 }
 
@@ -175,15 +175,20 @@ type attempt struct {
 	done     func([]Outcome)
 }
 
-// Cut makes one attempt to take snapshots, of which it needs root, name, nonce and terms.
-func (l *Leader) Cut(rows []wire.Snapshot, budgetNs int64, done func([]Outcome)) {
+// Cut makes one attempt to take snapshots, of which it needs root, name, nonce and terms. Those of a
+// group succeed or fail together.
+func (l *Leader) Cut(groups [][]wire.Snapshot, budgetNs int64, done func([]Outcome)) {
 	first := l.Own.Cover.Table.Last + 1
 	a := &attempt{Leader: l, done: done, request: wire.SnapRound{Phase: wire.SnapPrepare, Cut: first, Ranks: Ranks(l.Own.Env), BudgetNs: budgetNs}}
-	for i := range rows {
-		rows[i].ID, rows[i].State = first+wire.SnapID(i), wire.SnapPending
-		a.outcomes = append(a.outcomes, Outcome{Row: rows[i]})
+	var change snaptable.Change
+	for _, group := range groups {
+		rows := slices.Clone(group)
+		for i := range rows {
+			rows[i].ID, rows[i].State = first+wire.SnapID(len(change.Rows)+i), wire.SnapPending
+		}
+		change.Rows = append(change.Rows, rows...)
+		a.outcomes = append(a.outcomes, Outcome{Rows: rows})
 	}
-	change := snaptable.Change{Rows: rows}
 	if l.Own.Cover.Table.TermsFrom == 0 {
 		change.TermsFrom = first
 	}
@@ -219,20 +224,28 @@ func (a *attempt) readReports() {
 	}
 	for i := range a.outcomes {
 		o := &a.outcomes[i]
-		o.Row.Barrier, o.Row.Created = barrier, a.Own.Env.Wall
-		if len(reports[o.Row.Root]) == 0 && o.Errno == errno.OK {
-			o.Errno, o.Reason = errno.ESTALE, "no rank has the directory"
+		for k := range o.Rows {
+			row := &o.Rows[k]
+			row.Barrier, row.Created = barrier, a.Own.Env.Wall
+			a.readRoot(o, row, reports[row.Root])
 		}
-		for _, r := range reports[o.Row.Root] {
-			if r.Refusal != "" {
-				o.Errno, o.Reason = errno.EBUSY, r.Refusal
-				a.refused, a.failure = true, "another snapshot of the same cut was refused"
-			} else if r.Spoiled != "" && o.Errno == errno.OK {
-				o.Errno, o.Reason = errno.EAGAIN, r.Spoiled
-			} else if len(r.Dentry) > 0 {
-				o.Row.Path, o.Row.Bytes, o.Row.Files = r.Path, r.Bytes, r.Files
-				a.roots = append(a.roots, wire.KV{Key: snaptable.RootKey(o.Row.ID), Val: r.Dentry})
-			}
+	}
+}
+
+// readRoot completes one row of a group, or fails the group.
+func (a *attempt) readRoot(o *Outcome, row *wire.Snapshot, reports []wire.SnapRootReport) {
+	if len(reports) == 0 && o.Errno == errno.OK {
+		o.Errno, o.Reason = errno.ESTALE, "no rank has the directory"
+	}
+	for _, r := range reports {
+		if r.Refusal != "" {
+			o.Errno, o.Reason = errno.EBUSY, r.Refusal
+			a.refused, a.failure = true, "another snapshot of the same cut was refused"
+		} else if r.Spoiled != "" && o.Errno == errno.OK {
+			o.Errno, o.Reason = errno.EAGAIN, r.Spoiled
+		} else if len(r.Dentry) > 0 {
+			row.Path, row.Bytes, row.Files = r.Path, r.Bytes, r.Files
+			a.roots = append(a.roots, wire.KV{Key: snaptable.RootKey(row.ID), Val: r.Dentry})
 		}
 	}
 }
@@ -276,15 +289,16 @@ func (a *attempt) publish() {
 		if o.Errno == errno.OK && a.failure != "" {
 			o.Errno, o.Reason = errno.EAGAIN, a.failure
 		}
-		switch {
-		case o.Errno == errno.OK:
-			o.Row.State = wire.SnapLive
-		case a.refused:
-			o.Row.State = wire.SnapTrimming
-		default:
-			o.Row.State = wire.SnapDeleted
+		state := wire.SnapDeleted
+		if o.Errno == errno.OK {
+			state = wire.SnapLive
+		} else if a.refused {
+			state = wire.SnapTrimming
 		}
-		c.Rows = append(c.Rows, o.Row)
+		for k := range o.Rows {
+			o.Rows[k].State = state
+		}
+		c.Rows = append(c.Rows, o.Rows...)
 	}
 	a.wait, a.moved = nil, true
 	if !a.refused {

@@ -84,22 +84,33 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 	return policy.CheckSecond(q.Request, in)
 }
 
-// authoriseSnapshots checks their root, on whichever rank that is. The shell checks a read's ticket.
+// authoriseSnapshots checks their roots, on whichever ranks those are. The shell checks a read's ticket.
 func (g *Guard) authoriseSnapshots(q *request.Request, policy *confine.Policy) errno.Code {
-	switch {
+	switch own := policy.Snapshot(); {
 	case q.Snap == nil || q.Snap.Dir == 0:
 		return errno.EACCES
+	case own.ID != 0:
+		return policy.CheckOwnSnapshot(q.Request, g.Caps.Cover.Table.Get(own.ID))
 	case q.Op == wire.OpSnapRead:
 		return errno.OK
 	}
-	dir, e := g.namedInode(q, 0, q.Snap.Dir)
-	if e != errno.OK {
-		return e
+	roots := q.Snap.Roots()
+	if roots == nil {
+		return errno.EINVAL
 	}
-	if e = policy.CheckSnapshots(q.Request, dir); e == errno.OK && q.Op.ChangesSnapshots() && !q.Session.Key.MaySnapshot() {
+	for slot, root := range roots {
+		dir, e := g.namedInode(q, slot, root)
+		if e == errno.OK {
+			e = policy.CheckSnapshots(q.Request, dir)
+		}
+		if e != errno.OK {
+			return e
+		}
+	}
+	if q.Op.ChangesSnapshots() && !q.Session.Key.MaySnapshot() {
 		return errno.EPERM
 	}
-	return e
+	return errno.OK
 }
 
 func authoriseEntry(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno.Code {
@@ -111,11 +122,11 @@ func authoriseEntry(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno
 
 // named has the inodes that a request names, if the cache did not tell where they lie.
 type named struct {
-	found   [2]*confine.Inode
+	found   map[int]*confine.Inode // by slot
 	finding bool
 }
 
-// namedInode describes the first or second inode of q, which waits if the cache does not tell.
+// namedInode describes one of the inodes of q, which waits if the cache does not tell.
 func (g *Guard) namedInode(q *request.Request, slot int, ino wire.Ino) (confine.Inode, errno.Code) {
 	scope, in := q.Session.Policy.Scope, g.Cache.Inode(ino)
 	cached := in != nil && !in.IsStub()
@@ -131,6 +142,9 @@ func (g *Guard) namedInode(q *request.Request, slot int, ino wire.Ino) (confine.
 		return *n.found[slot], errno.OK
 	case !n.finding:
 		n.finding = true
+		if n.found == nil {
+			n.found = map[int]*confine.Inode{}
+		}
 		g.find(scope, ino, ref.Alive, func(in confine.Inode) {
 			n.found[slot], n.finding = &in, false
 			if ref.Alive() {

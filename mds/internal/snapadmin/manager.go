@@ -61,12 +61,20 @@ type Manager struct {
 	reclaimer
 }
 
+// creation is a group of snapshots that differ only in their roots. Most have one.
 type creation struct {
-	row           wire.Snapshot
+	rows          []wire.Snapshot
 	since         int64
 	tries, misses int
 	reason        string // of the last failure
 	done          func(cut.Outcome)
+}
+
+func (c *creation) byRoot() bool { return c.rows[0].Taker().IsRoot() }
+
+// collides reports whether row has the root and name of one of its snapshots.
+func (c *creation) collides(row wire.Snapshot) bool {
+	return row.Name == c.rows[0].Name && slices.ContainsFunc(c.rows, func(own wire.Snapshot) bool { return own.Root == row.Root })
 }
 
 // Run starts what is due.
@@ -140,7 +148,7 @@ func (m *Manager) start() {
 
 // enqueue queues a creation for a cut. Root's go first, and a user's after a look at the quotas.
 func (m *Manager) enqueue(c *creation) {
-	if c.row.Taker().IsRoot() {
+	if c.byRoot() {
 		m.creations = slices.Insert(m.creations, m.firstOfUsers(), c)
 		return
 	}
@@ -148,12 +156,19 @@ func (m *Manager) enqueue(c *creation) {
 		c.done(o)
 		return
 	}
-	m.accounts.admit(&c.row, func(f finding) {
+	m.admit(c, c.rows)
+}
+
+// admit looks at the quotas of one of the unchecked rows after the other.
+func (m *Manager) admit(c *creation, unchecked []wire.Snapshot) {
+	m.accounts.admit(&unchecked[0], func(f finding) {
 		switch {
 		case f.missed:
 			c.done(cut.Outcome{Errno: errno.EBUSY, Reason: cmp.Or(m.Leader.Inactive(), "the quotas could not be read in time")})
 		case f.Exceeded != "":
 			c.done(cut.Outcome{Errno: errno.EDQUOT, Reason: f.Exceeded + " is exceeded"})
+		case len(unchecked) > 1:
+			m.admit(c, unchecked[1:])
 		default:
 			m.creations = append(m.creations, c)
 		}
@@ -161,7 +176,7 @@ func (m *Manager) enqueue(c *creation) {
 }
 
 func (m *Manager) firstOfUsers() int {
-	i := slices.IndexFunc(m.creations, func(c *creation) bool { return !c.row.Taker().IsRoot() })
+	i := slices.IndexFunc(m.creations, func(c *creation) bool { return !c.byRoot() })
 	if i < 0 {
 		return len(m.creations)
 	}
@@ -170,17 +185,36 @@ func (m *Manager) firstOfUsers() int {
 
 // verdict returns the outcome of a creation that needs no further cut. batch precedes it in the next.
 func (m *Manager) verdict(c *creation, batch []wire.Snapshot) (o cut.Outcome, final bool) {
-	switch old := m.Table.Named(c.row.Root, c.row.Name); {
-	case old != nil && old.Nonce == c.row.Nonce: // the request was sent again
-		return cut.Outcome{Row: *old}, true
-	case old != nil:
+	for _, row := range c.rows {
+		if old := m.Table.Named(row.Root, row.Name); old != nil {
+			o.Rows = append(o.Rows, *old)
+		}
+	}
+	ofAnother := func(old wire.Snapshot) bool { return old.Nonce != c.rows[0].Nonce }
+	switch {
+	case len(o.Rows) == len(c.rows) && !slices.ContainsFunc(o.Rows, ofAnother): // the request was sent again
+		return o, true
+	case len(o.Rows) > 0:
 		return cut.Outcome{Errno: errno.EEXIST}, true
 	}
-	o.Errno, o.Reason = m.refusal(&c.row, batch)
+	for i := 0; i < len(c.rows) && o.Errno == errno.OK; i++ {
+		o.Errno, o.Reason = m.refusal(&c.rows[i], append(slices.Clip(batch), c.rows[:i]...))
+	}
 	if o.Errno == errno.OK && c.reason != "" && m.Env.Now-c.since >= giveUpNs {
 		o.Errno, o.Reason = errno.EBUSY, c.reason
 	}
 	return o, o.Errno != errno.OK
+}
+
+// nextCreations takes as many from the queue as fit one cut.
+func (m *Manager) nextCreations() []*creation {
+	n := 0
+	for room := maxBatch; n < len(m.creations) && len(m.creations[n].rows) <= room; n++ {
+		room -= len(m.creations[n].rows)
+	}
+	first := m.creations[:n]
+	m.creations = m.creations[n:]
+	return first
 }
 
 // takeSnapshots makes one cut for the first creations.
@@ -190,21 +224,21 @@ func (m *Manager) takeSnapshots(next func()) {
 		return
 	}
 	var batch []*creation
+	var groups [][]wire.Snapshot
 	var rows []wire.Snapshot
-	inactive, tries, first := m.Leader.Inactive(), 0, m.creations[:min(len(m.creations), maxBatch)]
-	m.creations = m.creations[len(first):]
-	for _, c := range first {
+	inactive, tries := m.Leader.Inactive(), 0
+	for _, c := range m.nextCreations() {
 		c.reason = cmp.Or(inactive, c.reason)
-		if c.row.Nonce == 0 {
-			c.row.Name = m.scheduledName(c.row.Root)
+		if row := &c.rows[0]; row.Nonce == 0 {
+			row.Name = m.scheduledName(row.Root)
 		}
-		sameName := func(row wire.Snapshot) bool { return row.Root == c.row.Root && row.Name == c.row.Name }
 		if o, final := m.verdict(c, rows); final {
 			c.done(o)
-		} else if inactive != "" || slices.ContainsFunc(rows, sameName) {
+		} else if inactive != "" || slices.ContainsFunc(rows, c.collides) {
 			m.creations = append(m.creations, c)
 		} else {
-			batch, rows, tries = append(batch, c), append(rows, c.row), max(tries, c.tries)
+			batch, groups = append(batch, c), append(groups, c.rows)
+			rows, tries = append(rows, c.rows...), max(tries, c.tries)
 		}
 	}
 	if len(batch) == 0 {
@@ -214,7 +248,7 @@ func (m *Manager) takeSnapshots(next func()) {
 		next()
 		return
 	}
-	m.Leader.Cut(rows, min(int64(budgetNs)<<min(tries, 8), maxBudgetNs), func(outcomes []cut.Outcome) {
+	m.Leader.Cut(groups, min(int64(budgetNs)<<min(tries, 8), maxBudgetNs), func(outcomes []cut.Outcome) {
 		for i, o := range outcomes {
 			m.ended(batch[i], o)
 		}
@@ -223,12 +257,14 @@ func (m *Manager) takeSnapshots(next func()) {
 }
 
 func (m *Manager) ended(c *creation, o cut.Outcome) {
-	m.entered(&o.Row)
+	for i := range o.Rows {
+		m.entered(&o.Rows[i])
+	}
 	if o.Errno == errno.ESTALE {
 		c.misses++
 	}
 	if o.Errno != errno.OK {
-		m.Env.Warnf("snapshot %q of %v, attempt %d: %s", c.row.Name, c.row.Root, c.tries+1, o.Reason)
+		m.Env.Warnf("snapshot %q of %v, attempt %d: %s", c.rows[0].Name, c.rows[0].Root, c.tries+1, o.Reason)
 	}
 	if o.Errno != errno.EAGAIN && (o.Errno != errno.ESTALE || c.misses == maxMisses) {
 		c.done(o)
@@ -236,7 +272,7 @@ func (m *Manager) ended(c *creation, o cut.Outcome) {
 	}
 	m.Env.Timers.Set(&m.retry, m.Env.Now+int64(retryNs)<<min(c.tries, 4)) // the writers get time between freezes
 	c.tries, c.reason = c.tries+1, o.Reason
-	if c.row.Taker().IsRoot() {
+	if c.byRoot() {
 		m.enqueue(c)
 	} else {
 		m.creations = append(m.creations, c)

@@ -2,6 +2,7 @@ package snapadmin
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cut"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -21,6 +22,7 @@ func (m *Manager) Register(p *request.Pipeline) {
 	m.Leader.Grown, m.Sweeper.Grown = m.accounts.noteGrown, m.accounts.noteGrown
 	p.Register(wire.OpSnapList, request.Deferred(m.list).Op("the OSDs list what a snapshot keeps"))
 	p.Register(wire.OpSnapCreate, request.Deferred(m.create).Op(waitTable))
+	p.Register(wire.OpSnapGroup, request.Deferred(m.create).Op(waitTable))
 	p.Register(wire.OpSnapDelete, request.Deferred(m.remove).Op(waitTable))
 	p.Register(wire.OpSnapSchedule, request.Deferred(m.schedule).Op(waitTable))
 	p.Register(wire.OpSnapEdit, request.Deferred(m.edit).Op(waitTable))
@@ -64,17 +66,20 @@ func (m *Manager) whenAllowed(done reply, next func()) {
 }
 
 func (m *Manager) create(q *request.Request, done reply) {
-	r := q.Snap
-	if e := request.CheckName(r.Name); e != errno.OK || r.Dir == 0 || r.Nonce == 0 {
+	r, roots := q.Snap, q.Snap.Roots()
+	if e := request.CheckName(r.Name); e != errno.OK || roots == nil || r.Nonce == 0 {
 		done(cmp.Or(e, errno.EINVAL), wire.SnapReply{})
 		return
 	}
-	row := wire.Snapshot{Root: r.Dir, Name: r.Name, Nonce: r.Nonce, Terms: storedTerms(callerOf(q))}
-	c := &creation{row: row, since: m.Env.Now, done: func(o cut.Outcome) {
+	var rows []wire.Snapshot
+	for _, root := range roots {
+		rows = append(rows, wire.Snapshot{Root: root, Name: r.Name, Nonce: r.Nonce, Terms: storedTerms(callerOf(q))})
+	}
+	c := &creation{rows: rows, since: m.Env.Now, done: func(o cut.Outcome) {
 		if o.Errno != errno.OK {
 			done(o.Errno, wire.SnapReply{Reason: o.Reason})
 		} else {
-			done(errno.OK, wire.SnapReply{Snapshots: []wire.Snapshot{o.Row}})
+			done(errno.OK, wire.SnapReply{Snapshots: slices.Clone(o.Rows)})
 		}
 	}}
 	m.whenAllowed(done, func() { m.enqueue(c) })

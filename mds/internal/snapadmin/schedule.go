@@ -119,10 +119,11 @@ func (m *Manager) takeScheduled(s wire.SnapSchedule) {
 		m.plan(s.Root, next)
 	}
 	if last := m.LastScheduled(s.Root); last != nil && last.Created.Sec/every*every == period {
-		ended(cut.Outcome{Row: *last})
+		ended(cut.Outcome{})
 		return
 	}
-	m.enqueue(&creation{row: wire.Snapshot{Root: s.Root, Terms: storedTerms(s.Terms())}, since: m.Env.Now, done: ended})
+	row := wire.Snapshot{Root: s.Root, Terms: storedTerms(s.Terms())}
+	m.enqueue(&creation{rows: []wire.Snapshot{row}, since: m.Env.Now, done: ended})
 }
 
 // expired lists the scheduled snapshots among rows that no rule retains. Only a protected schedule
