@@ -25,7 +25,7 @@ type RateSubject string
 // KeySubject stands for the clients that use a key.
 func KeySubject(name string) RateSubject { return RateSubject("key " + name) }
 
-// VolumeSubject stands for the clients whose root is in a volume.
+// VolumeSubject stands for the clients whose root is in a volume, or that have its key.
 func VolumeSubject(name string) RateSubject { return RateSubject("volume " + name) }
 
 // UserSubject stands for one user's calls on all clients.
@@ -48,7 +48,11 @@ func RateSubjects(key *Identity, root string) (subjects []RateSubject) {
 	}
 	if below, ok := strings.CutPrefix(root, "/volumes/"); ok {
 		name, _, _ := strings.Cut(below, "/")
-		subjects = append(subjects, VolumeSubject(name))
+		return append(subjects, VolumeSubject(name))
+	}
+	if key != nil && key.Path != "" && strings.HasPrefix(key.Name, "volume.") { // an adopted volume
+		name, _, _ := strings.Cut(strings.TrimPrefix(key.Name, "volume."), "@")
+		return append(subjects, VolumeSubject(name))
 	}
 	return subjects
 }

@@ -14,7 +14,11 @@ func reachesAllVolumes(key *wire.Identity) bool {
 
 // servesSiteUsers is false for the key of a volume, whose tenant numbers its users as it likes.
 func servesSiteUsers(key *wire.Identity) bool {
-	return key == nil || !strings.HasPrefix(key.Path, "/volumes/")
+	if key == nil {
+		return true
+	}
+	_, ofSnapshot := wire.ParseSnapRef(key.Path)
+	return !ofSnapshot && !strings.HasPrefix(key.Path, "/volumes/")
 }
 
 // mayShare reports whether a limit can apply to a client with this key.

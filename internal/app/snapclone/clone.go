@@ -38,6 +38,7 @@ type cloner struct {
 	*client.Client
 	ctx  context.Context
 	fail context.CancelCauseFunc
+	pool string // empty: each file stays in its own
 
 	mu     sync.Mutex
 	totals Totals
@@ -64,7 +65,13 @@ type linked struct {
 // Tree fills the empty directory to like the directory from, which is in a snapshot, and makes that durable.
 // to keeps the limits and the layout that it has, and gets no flags, so that it can still be renamed.
 func Tree(ctx context.Context, c *client.Client, from, to wire.Ino) (Totals, error) {
-	x := &cloner{Client: c, links: map[wire.Ino]*linked{}}
+	return TreeInPool(ctx, c, from, to, "")
+}
+
+// TreeInPool is Tree for a target whose layout names a pool. It copies the files of other pools into
+// that, and leaves out the layouts that name others.
+func TreeInPool(ctx context.Context, c *client.Client, from, to wire.Ino, pool string) (Totals, error) {
+	x := &cloner{Client: c, pool: pool, links: map[wire.Ino]*linked{}}
 	x.ctx, x.fail = context.WithCancelCause(ctx)
 	defer x.fail(nil)
 	walk := inowalk.Walk[madeDir]{Client: c, Caller: x.admin, Jobs: jobs, Visit: x.visit, Leave: x.leave,
@@ -235,7 +242,7 @@ func (x *cloner) file(a *client.Attr, in *madeDir, name string) (_ wire.Ino, err
 		if made, err = x.Mknod(x.as(a), in.ino, name, mk); err != nil || !regular || a.Size == 0 {
 			break
 		}
-		if shared, err = x.Clone(x.admin(), a.Ino, made.Ino); shared {
+		if shared, err = x.share(a.Ino, made.Ino); shared {
 			set &= wire.SetMode
 			x.count(&x.totals.SharedBytes, a.Size)
 		} else if err == nil {
@@ -255,6 +262,17 @@ func (x *cloner) file(a *client.Attr, in *madeDir, name string) (_ wire.Ino, err
 		return made.Ino, err
 	}
 	return made.Ino, x.finish(a, made.Ino, set)
+}
+
+// share reports false for a file that must be copied.
+func (x *cloner) share(from, to wire.Ino) (bool, error) {
+	if x.pool != "" {
+		layout, _, err := inode{x, from}.GetXattr(wire.FileLayoutXattr)
+		if err != nil || !x.inPool(layout) {
+			return false, err
+		}
+	}
+	return x.Clone(x.admin(), from, to)
 }
 
 func (x *cloner) copyData(a *client.Attr, out *client.File) error {

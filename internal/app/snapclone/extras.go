@@ -3,6 +3,8 @@ package snapclone
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/extras"
@@ -52,6 +54,11 @@ func (x *cloner) leaveOut(err error) error {
 	return nil
 }
 
+// inPool reports whether the clone may have a layout.
+func (x *cloner) inPool(layout string) bool {
+	return x.pool == "" || slices.Contains(strings.Fields(layout), "pool="+x.pool)
+}
+
 // copyDirSettings returns the layout of new files in the source.
 func (x *cloner) copyDirSettings(from, to wire.Ino, isRoot bool) (string, error) {
 	source, made := inode{x, from}, inode{x, to}
@@ -67,7 +74,7 @@ func (x *cloner) copyDirSettings(from, to wire.Ino, isRoot bool) (string, error)
 		_, origin, err = extras.EffectiveLayout(made)
 		sets = origin != layoutxattr.Set
 	}
-	if err == nil && sets {
+	if err == nil && sets && x.inPool(layout) {
 		err = x.leaveOut(made.SetXattr(wire.DirLayoutXattr, layout))
 	}
 	if err != nil {
@@ -88,7 +95,7 @@ func (x *cloner) copyDirSettings(from, to wire.Ino, isRoot bool) (string, error)
 
 func (x *cloner) copyFileLayout(from, to wire.Ino, inherited string) error {
 	layout, found, err := inode{x, from}.GetXattr(wire.FileLayoutXattr)
-	if !found || layout == inherited {
+	if !found || layout == inherited || !x.inPool(layout) {
 		return err
 	}
 	return x.leaveOut(inode{x, to}.SetXattr(wire.FileLayoutXattr, layout))

@@ -1,6 +1,7 @@
 package volume_test
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"syscall"
@@ -88,4 +89,60 @@ func TestCloneAfterACrashDiscardsTheEarlierAttempt(t *testing.T) {
 	clustertest.Expect(t, s.path(name), files{"file": "whole"})
 	s.expectEntries(s.name, name)
 	clustertest.Await(t, "the attempt is deleted", func() bool { return len(s.entries(".removed.clone.")) == 0 })
+}
+
+func (s site) tidy() {
+	s.Helper()
+	if cloning, err := s.Tidy(s.Context()); cloning || err != nil {
+		s.Fatalf("tidying gives %v, %v", cloning, err)
+	}
+}
+
+func TestCloneLeavesTheSnapshotsOfUsersAlone(t *testing.T) {
+	s := newSite(t)
+	source, name := s.create(s.name, files{"file": "old"}), s.name+"2"
+	clustertest.Snapshot(t, source, "clone-"+name)
+	clustertest.Write(t, source, files{"file": "new"})
+	_, err := s.Create(t.Context(), cloneSpec(name, volume.Source{Volume: s.name}))
+	treetest.Must(t, err)
+
+	clustertest.Expect(t, s.path(name), files{"file": "new"})
+	s.expectSnapshotNames(source, "clone-"+name)
+}
+
+func TestAbandonedCloneIsDiscardedWithItsSnapshot(t *testing.T) {
+	s := newSite(t)
+	source, name := s.create(s.name, nil), s.name+"2"
+	s.writeBeside(files{fmt.Sprintf(".clone.%s/0123456789abcdef-%x/partial", name, uint64(s.inode(source))): "half"})
+	clustertest.Snapshot(t, source, "clone-"+name+"-0123456789abcdef")
+	clustertest.Snapshot(t, source, "clone-"+name)
+	s.tidy()
+
+	s.expectEntries(s.name)
+	s.expectSnapshotNames(source, "clone-"+name)
+}
+
+// Backup tools ask for exactly the size that a snapshot reports.
+func TestFullVolumeRestoresAtTheSizeOfItsSnapshot(t *testing.T) {
+	s := newSite(t)
+	dir := s.create(s.name, files{"a": "12345", "b/": ""})
+	treetest.Must(t, os.Link(dir+"/a", dir+"/b/a"), syscall.Setxattr(dir+"/a", "user.a", []byte("1234"), 0))
+	s.awaitUsage(s.name, 15, 4)
+	_, err := s.Resize(t.Context(), s.name, 15, new(uint64(4)))
+	treetest.Must(t, err)
+	snapshot := s.snapshot(s.name, "")
+	_, err = s.Resize(t.Context(), s.name, size, nil)
+	treetest.Must(t, err)
+	if got := s.snapshot(s.name, "").Size; got != 15 {
+		t.Fatalf("the snapshot reports %d bytes", got)
+	}
+
+	for i, files := range []uint64{4, 0} {
+		restore := volume.Spec{Name: fmt.Sprint(s.name, i), Size: snapshot.Size, MaxFiles: &files, Source: volume.Source{Snapshot: snapshot.ID}}
+		info, err := s.Create(t.Context(), restore)
+		if err != nil || info.Size != 15 || info.MaxFiles != files {
+			t.Fatalf("the restored volume is %+v, %v", info, err)
+		}
+		treetest.Same(t, dir+"/b", s.path(info.Name)+"/b")
+	}
 }

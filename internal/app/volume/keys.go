@@ -32,37 +32,60 @@ func (m *Manager) hasKeys() bool { return auth.IdentityOf(m.env.Net) != nil }
 // Config returns a configuration with the volume's key. With a host, the key is that host's alone,
 // so that Fence can revoke it. In an open cluster the configuration has no key.
 func (m *Manager) Config(ctx context.Context, name, host string) (*conf.Config, error) {
-	if _, err := m.Get(ctx, name); err != nil {
+	info, err := m.Usable(ctx, name)
+	if err != nil {
 		return nil, err
 	}
-	c, err := m.config(ctx, name, host)
-	if err == nil {
-		_, err = m.Get(ctx, name)
+	c, err := m.config(ctx, info, host)
+	if err != nil {
+		return nil, err
 	}
-	if errors.Is(err, ErrNotFound) { // the key would reach the next volume of this name
+	later, err := m.Get(ctx, name)
+	if err == nil && identity(later, host) != identity(info, host) {
+		err = fmt.Errorf("volume %s: the one that was asked for %w any more", name, ErrNotFound)
+	}
+	if errors.Is(err, ErrNotFound) { // the key would outlive its volume
 		return nil, errors.Join(err, m.Fence(ctx, name, host))
 	}
 	return c, err
 }
 
-func (m *Manager) config(ctx context.Context, name, host string) (*conf.Config, error) {
+func (m *Manager) config(ctx context.Context, v Info, host string) (*conf.Config, error) {
 	if !m.hasKeys() {
 		c := conf.Default()
 		c.Cluster, c.MonAddrs = m.env.Conf.Cluster, m.env.Monitors().Addrs()
 		return c, nil
 	}
-	return auth.Admin(m.env.MonCommand).Shared(ctx, identity(name, host))
+	return auth.Admin(m.env.MonCommand).Shared(ctx, identity(v, host))
 }
 
-func (m *Manager) reserveKey(ctx context.Context, name string) error {
+func (m *Manager) reserveKey(ctx context.Context, v Info) error {
 	if !m.hasKeys() {
 		return nil
 	}
-	return auth.Admin(m.env.MonCommand).Reserve(ctx, identity(name, ""))
+	return auth.Admin(m.env.MonCommand).Reserve(ctx, identity(v, ""))
 }
 
-func identity(name, host string) wire.Identity {
-	return wire.Identity{Name: keyName(name, host), Role: wire.RoleClient, Path: Path(name)}
+// checkReservedKey shows that an administrator has adopted a volume. A client key with the path /volumes
+// could write a record for any directory, but it cannot make a key.
+func (m *Manager) checkReservedKey(ctx context.Context, v Info) error {
+	if !m.hasKeys() {
+		return nil
+	}
+	keys, err := auth.Admin(m.env.MonCommand).List(ctx)
+	want := identity(v, "")
+	matches := func(key auth.Entry) bool {
+		return key.Name == want.Name && key.Path == want.Path && key.ReadOnly == want.ReadOnly
+	}
+	if err != nil || slices.ContainsFunc(keys, matches) {
+		return err
+	}
+	return fmt.Errorf("%w: there is no key %s for %q; if the volume is to reach that, run `capstan volume adopt` again",
+		ErrUnusable, want.Name, v.Path)
+}
+
+func identity(v Info, host string) wire.Identity {
+	return wire.Identity{Name: keyName(v.Name, host), Role: wire.RoleClient, Path: v.Path, ReadOnly: v.ReadOnly}
 }
 
 // Fence revokes a host's key for a volume. The ranks then evict its mounts, and give their caps to
@@ -77,6 +100,14 @@ func (m *Manager) Fence(ctx context.Context, name, host string) error {
 // revokeAll revokes every key that is confined to a volume.
 func (m *Manager) revokeAll(ctx context.Context, name string) error {
 	return m.revoke(ctx, func(key auth.Entry) bool { return strings.HasPrefix(key.Path+"/", Path(name)+"/") })
+}
+
+// revokeOwn revokes the keys that were made for an adopted volume.
+func (m *Manager) revokeOwn(ctx context.Context, v Info) error {
+	return m.revoke(ctx, func(key auth.Entry) bool {
+		name, _, _ := strings.Cut(key.Name, "@")
+		return name == keyName(v.Name, "") && key.Path == v.Path
+	})
 }
 
 // FenceOthers revokes a volume's keys of all hosts but one.

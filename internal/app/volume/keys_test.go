@@ -23,8 +23,8 @@ func (s site) createWithKeys(name string, hosts ...string) {
 	}
 }
 
-// expectKeys compares the keys for the site's volumes. In want, V stands for the site's name.
-func (s site) expectKeys(want ...string) {
+// keys returns the names of those for the site's volumes, with V for the site's name.
+func (s site) keys() []string {
 	s.Helper()
 	keys, err := auth.Admin(clustertest.Admin(s).MonCommand).List(s.Context())
 	treetest.Must(s, err)
@@ -35,7 +35,12 @@ func (s site) expectKeys(want ...string) {
 		}
 	}
 	slices.Sort(got)
-	if !slices.Equal(got, want) {
+	return got
+}
+
+func (s site) expectKeys(want ...string) {
+	s.Helper()
+	if got := s.keys(); !slices.Equal(got, want) {
 		s.Errorf("the keys are %q, want %q", got, want)
 	}
 }

@@ -63,12 +63,11 @@ func (m *Manager) Close() error {
 }
 
 func (m *Manager) withTree(ctx context.Context, f func(*tree) error) error {
-	c, err := m.acquire(ctx)
+	t, err := m.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer m.release()
-	t := &tree{Client: c, ctx: ctx}
 	defer t.close()
 	if err = f(t); err != nil && ctx.Err() != nil && !errors.Is(err, ErrCloning) {
 		return fmt.Errorf("the cluster has not answered: %w", context.Cause(ctx))
@@ -76,7 +75,7 @@ func (m *Manager) withTree(ctx context.Context, f func(*tree) error) error {
 	return err
 }
 
-func (m *Manager) acquire(ctx context.Context) (c *client.Client, err error) {
+func (m *Manager) acquire(ctx context.Context) (_ *tree, err error) {
 	if id := auth.IdentityOf(m.env.Net); id != nil && id.Role == wire.RoleClient {
 		return nil, fmt.Errorf("permission denied: client key %q cannot manage volumes: "+
 			"that takes a key with the role admin", id.Name)
@@ -91,7 +90,7 @@ func (m *Manager) acquire(ctx context.Context) (c *client.Client, err error) {
 		}
 	}
 	m.users++
-	return m.client, nil
+	return &tree{Client: m.client, mons: m.mons, ctx: ctx}, nil
 }
 
 func (m *Manager) release() {

@@ -12,10 +12,11 @@ import (
 
 // LimitRates sets the rate limits of spec, if it has any. Create does not.
 func (m *Manager) LimitRates(ctx context.Context, spec Spec) error {
-	if spec.BytesPerSecond == 0 && spec.OpsPerSecond == 0 {
+	limits := func(rate *uint64) bool { return rate != nil && *rate != 0 }
+	if !limits(spec.BytesPerSecond) && !limits(spec.OpsPerSecond) {
 		return nil
 	}
-	if err := rates.Set(ctx, m.env, wire.VolumeSubject(spec.Name), &spec.BytesPerSecond, &spec.OpsPerSecond); err != nil {
+	if err := rates.Set(ctx, m.env, wire.VolumeSubject(spec.Name), spec.BytesPerSecond, spec.OpsPerSecond); err != nil {
 		return fmt.Errorf("volume %s: set its rate limit: %w", spec.Name, err)
 	}
 	return nil

@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -24,13 +24,71 @@ type Snapshot struct {
 	ID      string // VOLUME/INODE/NUMBER, which no later volume or snapshot has
 	Name    string
 	Volume  string
-	Bytes   uint64
+	Group   string // the ID of its group, if it has one
+	Bytes   uint64 // of its files
+	Size    uint64 // that its volume had; a clone of this size always fits
 	Created time.Time
+
+	ref wire.SnapRef
 }
 
 func snapshotOf(volume string, row wire.Snapshot) Snapshot {
 	return Snapshot{ID: fmt.Sprintf("%s/%x/%d", volume, uint64(row.Root), row.ID), Name: row.Name, Volume: volume,
-		Bytes: row.Bytes, Created: time.Unix(row.Created.Sec, int64(row.Created.Nsec))}
+		Group: groupOf(row), Bytes: row.Bytes, Created: time.Unix(row.Created.Sec, int64(row.Created.Nsec)),
+		ref: wire.SnapRef{Root: row.Root, ID: row.ID}}
+}
+
+// visible leaves out the snapshots that only their readers keep, and gives the others their Size.
+func (t *tree) visible(all []Snapshot) (list []Snapshot, _ error) {
+	for _, s := range all {
+		var limit wire.QuotaAmount
+		err := t.checkUnmarked(s.ref)
+		if err == nil {
+			_, limit, err = t.snapshotRoot(s.ref.Root, s.Name)
+		}
+		if errors.Is(err, ErrNotFound) || missing(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		s.Size = cmp.Or(limit.Bytes, s.Bytes)
+		list = append(list, s)
+	}
+	return list, nil
+}
+
+// snapshotRoot returns the top of a snapshot, and the quota that it had.
+func (t *tree) snapshotRoot(dir wire.Ino, name string) (_ wire.Ino, limit wire.QuotaAmount, _ error) {
+	root, err := t.lookup(client.SnapDir(dir), name)
+	if err == nil {
+		limit.Bytes, err = t.number(root.Ino, wire.QuotaBytesXattr)
+	}
+	if err == nil {
+		limit.Files, err = t.number(root.Ino, wire.QuotaFilesXattr)
+	}
+	if errors.Is(err, syscall.ENODATA) { // it had none, or a rank of version 0.3.0 does not tell
+		return root.Ino, wire.QuotaAmount{}, nil
+	}
+	return root.Ino, limit, err
+}
+
+func (t *tree) number(ino wire.Ino, xattr string) (uint64, error) {
+	text, err := t.Getxattr(t.caller(), ino, xattr)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseUint(string(text), 10, 64)
+}
+
+// snapshotRow returns any live snapshot.
+func (t *tree) snapshotRow(ref wire.SnapRef) (wire.Snapshot, error) {
+	rows, err := t.Snapshots(t.caller(), ref.Root)
+	i := slices.IndexFunc(rows, func(row wire.Snapshot) bool { return row.ID == ref.ID })
+	if i < 0 {
+		return wire.Snapshot{}, cmp.Or(err, fmt.Errorf("snapshot %d %w", ref.ID, ErrNotFound))
+	}
+	return rows[i], nil
 }
 
 // snapshots lists those that TakeSnapshot took, of the ones that a query selects.
@@ -54,13 +112,16 @@ type SnapshotFilter struct {
 // Snapshots lists those of volumes, including removed ones, sorted by ID. It asks for one volume at a time.
 func (m *Manager) Snapshots(ctx context.Context, f SnapshotFilter) (list []Snapshot, err error) {
 	err = m.withTree(ctx, func(t *tree) error {
-		roots, err := t.snapshotRoots(f)
+		roots, err := t.snapshotOwners(f)
 		for i := 0; i < len(roots) && err == nil && (f.Enough == 0 || len(list) < f.Enough); i++ {
 			var found []Snapshot
 			found, err = t.snapshots(client.SnapshotQuery{Dir: roots[i].dir})
-			list = append(list, slices.DeleteFunc(found, func(s Snapshot) bool {
-				return s.ID < f.From || s.ID != cmp.Or(f.ID, s.ID) || s.Volume != cmp.Or(f.Volume, s.Volume)
-			})...)
+			if err == nil {
+				found, err = t.visible(slices.DeleteFunc(found, func(s Snapshot) bool {
+					return s.ID < f.From || s.ID != cmp.Or(f.ID, s.ID) || s.Volume != cmp.Or(f.Volume, s.Volume)
+				}))
+				list = append(list, found...)
+			}
 		}
 		return err
 	})
@@ -68,39 +129,33 @@ func (m *Manager) Snapshots(ctx context.Context, f SnapshotFilter) (list []Snaps
 	return list, err
 }
 
-// snapshotRoot is the directory of a volume, with the beginning of the IDs of its snapshots.
-type snapshotRoot struct {
+// snapshotOwner is the directory of a volume, with the beginning of the IDs of its snapshots.
+type snapshotOwner struct {
 	idPrefix string
 	dir      wire.Ino
 }
 
-// snapshotRoots returns those that a filter may select, in the order of the IDs.
-func (t *tree) snapshotRoots(f SnapshotFilter) (roots []snapshotRoot, _ error) {
+// snapshotOwners returns those that a filter may select, in the order of the IDs.
+func (t *tree) snapshotOwners(f SnapshotFilter) (roots []snapshotOwner, _ error) {
 	if f.ID != "" {
-		_, dir, _, err := t.openSnapshot(f.ID)
+		s, _, err := t.openSnapshot(f.ID)
 		if errors.Is(err, ErrNotFound) {
 			return nil, nil
 		}
-		return []snapshotRoot{{dir: dir}}, err
+		return []snapshotOwner{{dir: s.ref.Root}}, err
 	}
-	top, err := t.lookup(wire.RootIno, volumesDir)
-	if missing(err) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	entries, _, err := t.readDir(top.Ino, 0, math.MaxInt)
+	_, entries, err := t.listTop()
 	for _, e := range entries {
 		name := e.Name
 		if isRemoved(e) {
 			name = strings.TrimSuffix(strings.TrimPrefix(name, removedPrefix), "."+e.Ino.String())
 		}
 		prefix := fmt.Sprintf("%s/%x/", name, uint64(e.Ino))
-		if name == cmp.Or(f.Volume, name) && (prefix >= f.From || strings.HasPrefix(f.From, prefix)) {
-			roots = append(roots, snapshotRoot{prefix, e.Ino})
+		if isDir(e.Mode) && name == cmp.Or(f.Volume, name) && (prefix >= f.From || strings.HasPrefix(f.From, prefix)) {
+			roots = append(roots, snapshotOwner{prefix, e.Ino})
 		}
 	}
-	slices.SortFunc(roots, func(a, b snapshotRoot) int { return cmp.Compare(a.idPrefix, b.idPrefix) })
+	slices.SortFunc(roots, func(a, b snapshotOwner) int { return cmp.Compare(a.idPrefix, b.idPrefix) })
 	return roots, err
 }
 
@@ -116,6 +171,10 @@ func (m *Manager) TakeSnapshot(ctx context.Context, volume, name string) (s Snap
 		if s = list[i]; s.Volume != volume {
 			return fmt.Errorf("snapshot %s %w, of volume %s", name, ErrExists, s.Volume)
 		}
+		if list, err = t.visible(list[i : i+1]); len(list) == 0 {
+			return cmp.Or(err, fmt.Errorf("the name of snapshot %s %w: volumes still read the deleted one", name, ErrExists))
+		}
+		s = list[0]
 		return nil
 	}
 	_, err = m.onVolume(ctx, volume, func(t *tree) (Info, error) {
@@ -134,12 +193,13 @@ func (m *Manager) TakeSnapshot(ctx context.Context, volume, name string) (s Snap
 	return s, err
 }
 
-// openSnapshot also returns the volume's directory, and whether the volume was removed.
-func (t *tree) openSnapshot(id string) (_ Snapshot, dir wire.Ino, removed bool, _ error) {
+// openSnapshot also finds one that only its readers keep. It reports whether the volume was removed.
+func (t *tree) openSnapshot(id string) (_ Snapshot, removed bool, _ error) {
 	notFound := fmt.Errorf("snapshot %q %w", id, ErrNotFound)
 	name, rest, _ := strings.Cut(id, "/")
+	var dir wire.Ino
 	if _, err := fmt.Sscanf(rest, "%x/", (*uint64)(&dir)); err != nil || CheckName(name) != nil {
-		return Snapshot{}, 0, false, notFound
+		return Snapshot{}, false, notFound
 	}
 	e, err := t.lookup(wire.RootIno, volumesDir, name)
 	if removed = missing(err) || err == nil && e.Ino != dir; removed {
@@ -150,27 +210,27 @@ func (t *tree) openSnapshot(id string) (_ Snapshot, dir wire.Ino, removed bool, 
 		list, err = t.snapshots(client.SnapshotQuery{Dir: dir})
 	}
 	if i := slices.IndexFunc(list, func(s Snapshot) bool { return s.ID == id }); i >= 0 {
-		return list[i], dir, removed, nil
+		return list[i], removed, nil
 	} else if err == nil || missing(err) {
 		err = notFound
 	}
-	return Snapshot{}, dir, removed, err
+	return Snapshot{}, removed, err
 }
 
-// RemoveSnapshot deletes a snapshot, if it exists. Its data stays for as long as clones use it.
+// RemoveSnapshot deletes a snapshot, if it exists. Its data stays for as long as clones or adopted
+// volumes use it.
 func (m *Manager) RemoveSnapshot(ctx context.Context, id string) error {
 	return m.withTree(ctx, func(t *tree) error {
-		s, dir, removed, err := t.openSnapshot(id)
+		s, removed, err := t.openSnapshot(id)
 		if err == nil {
-			err = t.Rmdir(t.caller(), client.SnapDir(dir), s.Name)
+			err = t.releaseSnapshot(s)
 		}
-		if err != nil && !missing(err) && !errors.Is(err, ErrNotFound) {
+		if err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		} else if !removed {
 			return nil
 		}
-		_, err = m.env.MonCommand(ctx, "trash", "filled")
-		return err
+		return m.wakeReaper(ctx)
 	})
 }
 

@@ -32,15 +32,17 @@ const (
 )
 
 // Remove revokes every key that is confined to the volume and frees its name. The data is deleted in
-// the background.
+// the background. Of an adopted volume it removes only the record and the keys.
 func (m *Manager) Remove(ctx context.Context, name string) error {
 	_, err := m.onVolume(ctx, name, func(t *tree) (Info, error) {
-		_, dir, err := t.open(name)
-		if err == nil {
+		info, dir, err := t.open(name)
+		if errors.Is(err, ErrAdopted) {
+			err = m.removeAdopted(t, info)
+		} else if err == nil {
 			err = m.revokeAll(ctx, name)
-		}
-		if err == nil {
-			err = t.discard(name, dir)
+			if err == nil {
+				err = t.discard(name, dir)
+			}
 		}
 		if err != nil && (!errors.Is(err, ErrNotFound) || dir != 0) {
 			return Info{}, err
@@ -49,14 +51,23 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		if err := m.revokeAll(ctx, name); err != nil {
 			return Info{}, err
 		}
-		if _, err := m.env.MonCommand(ctx, "trash", "filled"); err != nil {
+		if err := m.wakeReaper(ctx); err != nil {
 			return Info{}, err
 		}
 		if err := m.removeRates(ctx, name); err != nil {
 			return Info{}, err
 		}
-		return Info{}, err
+		if mayHaveRead := dir == 0; mayHaveRead {
+			return Info{}, cmp.Or(m.deleteMarkedSnapshots(t), err)
+		}
+		return Info{}, nil
 	})
+	return err
+}
+
+// wakeReaper has the leading monitor look for removed volumes.
+func (m *Manager) wakeReaper(ctx context.Context) error {
+	_, err := m.env.MonCommand(ctx, "trash", "filled")
 	return err
 }
 

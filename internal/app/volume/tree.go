@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // tree is the file system as one goroutine uses it. What it looks up stays cached until close.
 type tree struct {
 	*client.Client
+	mons *monc.Client
 	ctx  context.Context
 	held []wire.Ino
 }
@@ -69,6 +73,23 @@ func (t *tree) clearFlags(ino wire.Ino) error {
 	}
 	defer t.Release(f)
 	return t.SetInodeFlags(t.caller(), f, 0)
+}
+
+// lock takes a file lock on a directory, or fails with EAGAIN.
+func (t *tree) lock(dir wire.Ino) (unlock func(), _ error) {
+	f, err := t.Open(t.caller(), dir, syscall.O_RDONLY|syscall.O_DIRECTORY, false)
+	if err != nil {
+		return nil, err
+	}
+	l := wire.FileLock{Type: wire.LockWrite, Flock: true, Owner: rand.Uint64(), End: math.MaxInt64}
+	if err := t.Setlk(t.caller(), f, l); err != nil {
+		t.Release(f)
+		return nil, err
+	}
+	return func() {
+		t.UnlockOwner(f, l.Owner, l.Flock)
+		t.Release(f)
+	}, nil
 }
 
 // readDir returns up to limit entries after cookie, and the cookie of the last one.

@@ -1,5 +1,8 @@
 // Package volume manages volumes. A volume is a directory in /volumes with a quota and, in a secure
 // cluster, keys that reach nothing else. Every operation can be repeated after a crash half way.
+//
+// An adopted volume is only a record there, which stands for a directory elsewhere or for a snapshot.
+// tree.open refuses it, so no operation on the directory of a volume can reach an adopted one.
 package volume
 
 import (
@@ -16,6 +19,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -34,6 +38,8 @@ var (
 	ErrNotFound = errors.New("does not exist")
 	ErrExists   = errors.New("already exists")
 	ErrTooSmall = errors.New("cannot shrink below its contents")
+	ErrAdopted  = errors.New("is adopted, and this is not done to an adopted directory or snapshot")
+	ErrUnusable = errors.New("cannot be used")
 
 	errNoQuotas = errors.New("the MDS runs version 0.1.0, which has no quotas: upgrade it first")
 )
@@ -45,8 +51,10 @@ type Spec struct {
 	MaxFiles       *uint64 // 0: no limit; nil: DefaultMaxFiles
 	Mode, UID, GID uint32  // of its directory; mode 0 stands for 0755
 	Source         Source  // if set, it also gives the mode and the owner
+	ReadOnly       bool    // if the Source is a snapshot, adopt that instead of cloning it
+	Layout         Layout
 
-	BytesPerSecond, OpsPerSecond uint64 // for LimitRates; 0: no limit
+	BytesPerSecond, OpsPerSecond *uint64 // for LimitRates and Modify; 0: no limit
 }
 
 // DefaultMaxFiles is the file limit of a volume of that size. Empty files, directories and links
@@ -61,12 +69,12 @@ func (s Spec) maxFiles() uint64 {
 }
 
 // AcceptsFileLimit reports whether an existing volume has the file limit that s asks for. Version
-// 0.2.0 set none by default.
+// 0.2.0 set none by default, and a clone may have needed that of its source.
 func (s Spec) AcceptsFileLimit(v Info) bool {
 	if s.MaxFiles != nil {
 		return v.MaxFiles == *s.MaxFiles
 	}
-	return v.MaxFiles == 0 || v.MaxFiles == DefaultMaxFiles(v.Size)
+	return v.MaxFiles == 0 || v.MaxFiles == DefaultMaxFiles(v.Size) || s.Source != (Source{})
 }
 
 // Info describes a volume.
@@ -78,6 +86,23 @@ type Info struct {
 	MaxFiles uint64    `json:"max_files"`
 	Files    uint64    `json:"files"` // and directories, its own included
 	Created  time.Time `json:"created"`
+	Layout   Layout    `json:"layout,omitzero"` // if it has one of its own
+	Dir      wire.Ino  `json:"-"`               // for a snapshot, the directory of which it was taken
+
+	Adopted  bool   `json:"adopted,omitempty"` // Size and MaxFiles are then its directory's, and may be 0
+	ReadOnly bool   `json:"read_only,omitempty"`
+	Snapshot string `json:"snapshot,omitempty"` // the ID or path under which it was adopted
+	Problem  string `json:"problem,omitempty"`  // why it cannot be used
+}
+
+func (v *Info) setAmounts(limit, used wire.QuotaAmount) {
+	v.Size, v.MaxFiles = limit.Bytes, limit.Files
+	v.Used, v.Files = used.Bytes, used.Files
+}
+
+// fitsFileLimit is false for a limit that is lower than both the present one and the usage.
+func (v *Info) fitsFileLimit(limit uint64) bool {
+	return limit == 0 || limit >= min(v.Files, cmp.Or(v.MaxFiles, v.Files))
 }
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
@@ -118,12 +143,31 @@ func (m *Manager) onVolume(ctx context.Context, name string, f func(*tree) (Info
 	return info, err
 }
 
-// open returns a volume and its directory. The quota on bytes is what makes a directory a volume.
+// open returns a volume and its directory. The quota on bytes is what makes a directory a volume. For an
+// adopted volume it returns what the record says, and ErrAdopted.
 func (t *tree) open(name string) (Info, wire.Ino, error) {
 	dir, err := t.lookup(wire.RootIno, volumesDir, name)
+	info := Info{Name: name, Path: Path(name), Dir: dir.Ino, Created: time.Unix(dir.Attr.Btime.Sec, 0).UTC()}
+	if err == nil && isLink(dir.Attr.Mode) {
+		r, err := t.readRecord(name)
+		if err != nil {
+			return info, dir.Ino, err
+		}
+		info.Adopted, info.ReadOnly = true, r.readOnly
+		info.Path, info.Dir, info.Snapshot = r.path, r.dir, r.source
+		return info, 0, ErrAdopted
+	}
 	var limit, used wire.QuotaAmount
 	if err == nil {
 		limit, used, err = t.Quota(t.caller(), dir.Ino)
+		info.setAmounts(limit, used)
+	}
+	if err == nil && limit.Bytes != 0 {
+		var layout Layout
+		var own bool
+		if layout, own, err = t.layoutOf(dir.Ino); own {
+			info.Layout = layout
+		}
 	}
 	if missing(err) || errors.Is(err, syscall.ENOTDIR) || err == nil && limit.Bytes == 0 {
 		err = ErrNotFound
@@ -131,8 +175,16 @@ func (t *tree) open(name string) (Info, wire.Ino, error) {
 	if errors.Is(err, syscall.ENOSYS) {
 		err = errNoQuotas
 	}
-	return Info{Name: name, Path: Path(name), Size: limit.Bytes, Used: used.Bytes, MaxFiles: limit.Files,
-		Files: used.Files, Created: time.Unix(dir.Attr.Btime.Sec, 0).UTC()}, dir.Ino, err
+	return info, dir.Ino, err
+}
+
+// describe accepts both kinds of volume.
+func (t *tree) describe(name string) (Info, error) {
+	info, _, err := t.open(name)
+	if errors.Is(err, ErrAdopted) {
+		return t.describeAdopted(info)
+	}
+	return info, err
 }
 
 func (t *tree) setLimit(dir wire.Ino, xattr string, n uint64, flags uint32) error {
@@ -153,6 +205,16 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 	}
 	return m.onVolume(ctx, spec.Name, func(t *tree) (Info, error) {
 		info, dir, err := t.open(spec.Name)
+		adopted, unused := errors.Is(err, ErrAdopted), errors.Is(err, ErrNotFound) && dir == 0
+		if spec.ReadOnly && spec.Source.Snapshot != "" && (adopted || unused) {
+			claim, err := m.claimSnapshot(t, spec)
+			if !errors.Is(err, errOldRank) { // else a clone serves
+				return claim, err
+			}
+		}
+		if adopted {
+			return Info{}, fmt.Errorf("%w, and stands for %q", ErrExists, info.Path)
+		}
 		if errors.Is(err, ErrNotFound) {
 			if info.Files > 1 {
 				return Info{}, fmt.Errorf("%s %w and holds files, but has no quota", info.Path, ErrExists)
@@ -176,28 +238,59 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 			return info, fmt.Errorf("%w with a size of %s", ErrExists, report.Size(info.Size))
 		case !spec.AcceptsFileLimit(info):
 			return info, fmt.Errorf("%w with another file limit", ErrExists)
+		case !spec.AcceptsLayout(info):
+			return info, fmt.Errorf("%w with another layout", ErrExists)
 		}
 		if err := t.Sync(ctx); err != nil {
 			return Info{}, err
 		}
-		return info, m.reserveKey(ctx, spec.Name)
+		return info, m.reserveKey(ctx, info)
 	})
 }
 
-func (t *tree) create(spec Spec) error {
+// makeTop returns /volumes, which it creates if there is none.
+func (t *tree) makeTop() (wire.Ino, error) {
 	const distributed = "ceph.dir.pin.distributed"
 	top, err := t.mkdir(wire.RootIno, volumesDir, 0o755)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if top.Attr.Size == 0 { // later on, placement is the administrator's choice
 		if err := t.Setxattr(t.caller(), top.Ino, distributed, []byte("1"), 0); err != nil {
-			return fmt.Errorf("spread /%s over the ranks: %w", volumesDir, err)
+			return 0, fmt.Errorf("spread /%s over the ranks: %w", volumesDir, err)
 		}
 	}
-	dir, err := t.mkdir(top.Ino, spec.Name, 0o700)
+	return top.Ino, nil
+}
+
+// listTop returns /volumes with its entries, or nothing if there is none.
+func (t *tree) listTop() (wire.Ino, []client.DirEntry, error) {
+	top, err := t.lookup(wire.RootIno, volumesDir)
+	if missing(err) {
+		return 0, nil, nil
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	entries, _, err := t.readDir(top.Ino, 0, math.MaxInt)
+	return top.Ino, entries, err
+}
+
+func (t *tree) create(spec Spec) error {
+	top, err := t.makeTop()
+	if err != nil {
+		return err
+	}
+	layout, err := t.layoutValue(top, spec.Layout)
+	if err != nil {
+		return err
+	}
+	dir, err := t.mkdir(top, spec.Name, 0o700)
 	if err == nil {
 		err = t.setOwner(dir.Ino, wire.SetAttr{Mode: cmp.Or(spec.Mode, 0o755), UID: spec.UID, GID: spec.GID})
+	}
+	if err == nil {
+		err = t.setLayout(dir.Ino, layout)
 	}
 	if err != nil {
 		return err
@@ -220,24 +313,14 @@ func (t *tree) setLimits(dir wire.Ino, spec Spec) error {
 
 // Get describes a volume.
 func (m *Manager) Get(ctx context.Context, name string) (Info, error) {
-	return m.onVolume(ctx, name, func(t *tree) (Info, error) {
-		info, _, err := t.open(name)
-		return info, err
-	})
+	return m.onVolume(ctx, name, func(t *tree) (Info, error) { return t.describe(name) })
 }
 
 // List returns all volumes, sorted by name.
 func (m *Manager) List(ctx context.Context) ([]Info, error) {
 	list := []Info{}
 	err := m.withTree(ctx, func(t *tree) error {
-		top, err := t.lookup(wire.RootIno, volumesDir)
-		if missing(err) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		entries, _, err := t.readDir(top.Ino, 0, math.MaxInt)
+		_, entries, err := t.listTop()
 		if err != nil {
 			return err
 		}
@@ -255,7 +338,7 @@ func (m *Manager) List(ctx context.Context) ([]Info, error) {
 		}
 		return g.Wait()
 	})
-	list = slices.DeleteFunc(list, func(v Info) bool { return v.Size == 0 })
+	list = slices.DeleteFunc(list, func(v Info) bool { return v.Size == 0 && !v.Adopted })
 	slices.SortFunc(list, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) })
 	return list, err
 }
@@ -276,7 +359,7 @@ func (m *Manager) Resize(ctx context.Context, name string, size uint64, maxFiles
 			return info, fmt.Errorf("%w of %s", ErrTooSmall, report.Size(info.Used))
 		}
 		if maxFiles != nil || info.MaxFiles == DefaultMaxFiles(info.Size) {
-			if files != 0 && files < min(info.Files, cmp.Or(info.MaxFiles, info.Files)) {
+			if !info.fitsFileLimit(files) {
 				return info, fmt.Errorf("%w of %d files: the file limit would be %d; set it with --max-files",
 					ErrTooSmall, info.Files, files)
 			}

@@ -1,0 +1,129 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A snapshot of TakeSnapshot stays while adopted volumes read it. Its deletion makes a mark, and then
+// looks for records. An adoption makes its record, and then looks for the mark. So one of them sees
+// the other. The mark is a symbolic link to the snapshot's ID, and goes only after the snapshot.
+const markPrefix = ".deleted."
+
+func markName(ref wire.SnapRef) string { return fmt.Sprint(markPrefix, uint64(ref.ID)) }
+
+// checkUnmarked returns ErrNotFound if only its readers keep a snapshot.
+func (t *tree) checkUnmarked(ref wire.SnapRef) error {
+	id, err := t.readLink(markName(ref))
+	if errors.Is(err, ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("snapshot %q %w any more, except for the volumes that read it", id, ErrNotFound)
+}
+
+// claimSnapshot makes the volume of a Spec that is ReadOnly.
+func (m *Manager) claimSnapshot(t *tree, spec Spec) (Info, error) {
+	s, _, err := t.openSnapshot(spec.Source.Snapshot)
+	if err != nil {
+		return Info{}, err
+	}
+	return m.adopt(t, spec.Name, snapshotRecord(s.ref, s.ID))
+}
+
+// snapshotsInUse returns those that volumes read.
+func (t *tree) snapshotsInUse() (map[wire.SnapRef]bool, error) {
+	_, entries, err := t.listTop()
+	if err != nil {
+		return nil, err
+	}
+	inUse := map[wire.SnapRef]bool{}
+	for _, e := range entries {
+		if !isLink(e.Mode) || CheckName(e.Name) != nil {
+			continue
+		}
+		r, err := t.readRecord(e.Name)
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return nil, fmt.Errorf("%s: %w", Path(e.Name), err)
+		}
+		if ref, ofSnapshot := r.snapshot(); ofSnapshot {
+			inUse[ref] = true
+		}
+	}
+	return inUse, nil
+}
+
+// releaseSnapshot deletes a snapshot now, or has its last reader do so.
+func (t *tree) releaseSnapshot(s Snapshot) error {
+	markErr := t.makeLink(markName(s.ref), s.ID)
+	if errors.Is(markErr, syscall.EEXIST) {
+		markErr = nil
+	}
+	// A full cluster takes no mark, but no new record either, and deleting must work there.
+	if markErr != nil && !errors.Is(markErr, syscall.ENOSPC) && !errors.Is(markErr, syscall.EDQUOT) {
+		return markErr
+	}
+	inUse, err := t.snapshotsInUse()
+	if err != nil {
+		return err
+	}
+	if inUse[s.ref] {
+		return markErr
+	}
+	return t.deleteSnapshot(s)
+}
+
+func (t *tree) deleteSnapshot(s Snapshot) error {
+	if err := t.Rmdir(t.caller(), client.SnapDir(s.ref.Root), s.Name); err != nil && !missing(err) {
+		return err
+	}
+	return t.removeLink(markName(s.ref))
+}
+
+// deleteMarkedSnapshots deletes those that have lost their last reader.
+func (m *Manager) deleteMarkedSnapshots(t *tree) error {
+	_, entries, err := t.listTop()
+	if err != nil {
+		return err
+	}
+	inUse, err := t.snapshotsInUse() // after the marks were listed
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if isLink(e.Mode) && strings.HasPrefix(e.Name, markPrefix) {
+			err = errors.Join(err, m.deleteMarked(t, e.Name, inUse))
+		}
+	}
+	return err
+}
+
+func (m *Manager) deleteMarked(t *tree, mark string, inUse map[wire.SnapRef]bool) error {
+	id, err := t.readLink(mark)
+	if errors.Is(err, ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	s, _, err := t.openSnapshot(id)
+	switch {
+	case errors.Is(err, ErrNotFound):
+		err = t.removeLink(mark)
+	case err != nil || inUse[s.ref]:
+		return err
+	default:
+		err = t.deleteSnapshot(s)
+	}
+	if err != nil {
+		return err
+	}
+	return m.wakeReaper(t.ctx) // the snapshot may have kept the directory of a removed volume
+}
