@@ -22,10 +22,10 @@ import (
 )
 
 func snapCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "snap", Short: "List, compare, restore, clone and schedule snapshots",
+	cmd := &cobra.Command{Use: "snap", Short: "Take, list, compare, restore, clone and schedule snapshots",
 		Long: "Take a snapshot with mkdir DIR/.snap/NAME, and delete it with rmdir. All paths lie in a mount."}
-	cmd.AddCommand(snapListCmd(), snapVersionsCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(), snapScheduleCmd(),
-		snapSchedulesCmd(), snapProtectCmd(), snapRemoveTreeCmd())
+	cmd.AddCommand(snapCreateCmd(), snapListCmd(), snapVersionsCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(),
+		snapScheduleCmd(), snapSchedulesCmd(), snapProtectCmd(), snapRemoveTreeCmd())
 	return cmd
 }
 
@@ -74,6 +74,20 @@ func withSession(ctx context.Context, flags *confFlags, f func(*vfs.Session) err
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 	return errors.Join(err, s.Close(closing))
+}
+
+func snapCreateCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "create NAME DIR...", Short: "Snapshot one or more directories at one instant", Args: cobra.MinimumNArgs(2),
+		Long: `Each directory gets the snapshot DIR/.snap/NAME, or else none does. They must lie in one mount, and
+be yours unless you are root. Afterwards each is an ordinary snapshot, which rmdir deletes.`}
+	lines := func(b *strings.Builder, list []snapsync.Snapshot) {
+		for _, s := range list {
+			printable.Writef(b, "created %s\n", s.Path)
+		}
+	}
+	return snapVerb(cmd, lines, func(_ context.Context, args []string) ([]snapsync.Snapshot, error) {
+		return snapsync.Create(args[0], args[1:])
+	})
 }
 
 func snapDiffCmd() *cobra.Command {

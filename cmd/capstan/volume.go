@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,7 +21,9 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/units"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 const (
@@ -29,7 +33,8 @@ const (
 
 func volumeCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "volume", Short: "Manage directories with their own quota and key"}
-	cmd.AddCommand(volumeCreateCmd(), volumeListCmd(), volumeInfoCmd(), volumeResizeCmd(), volumeRemoveCmd(), volumeKeyCmd())
+	cmd.AddCommand(volumeCreateCmd(), volumeAdoptCmd(), volumeListCmd(), volumeInfoCmd(), volumeResizeCmd(), volumeRemoveCmd(),
+		volumeKeyCmd())
 	return cmd
 }
 
@@ -39,7 +44,7 @@ func volumeVerb[T any](cmd *cobra.Command, text func(T) string,
 	var f confFlags
 	f.add(cmd)
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		env, err := f.tool()
 		if err != nil {
 			return err
@@ -50,7 +55,7 @@ func volumeVerb[T any](cmd *cobra.Command, text func(T) string,
 		ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 		defer cancel()
 		m := volume.NewManager(env)
-		result, err := run(ctx, m, strings.Join(args, ""))
+		result, err := run(ctx, m, cmd.Flags().Arg(0))
 		if err := errors.Join(err, m.Close()); err != nil {
 			return err
 		}
@@ -73,6 +78,37 @@ func parseVolumeSize(flag string) (uint64, error) {
 		return 0, fmt.Errorf("--size: %w", err)
 	}
 	return size, nil
+}
+
+// parseLayoutSize returns 0 for a flag that was not given.
+func parseLayoutSize(flag, text string) (uint32, error) {
+	if text == "" {
+		return 0, nil
+	}
+	size, err := units.Bytes(text)
+	if err != nil || size == 0 || size > wire.MaxObjectBytes {
+		return 0, fmt.Errorf("%s %q: give a size from 64KiB to 64MiB", flag, text)
+	}
+	return uint32(size), nil
+}
+
+func volumeSize(v volume.Info) string {
+	if v.Size == 0 {
+		return "-"
+	}
+	return report.Size(v.Size)
+}
+
+// adoptedText says what an adopted volume stands for.
+func adoptedText(v volume.Info) string {
+	text := printable.Escape(cmp.Or(v.Snapshot, v.Path))
+	if v.ReadOnly {
+		text += " (read-only)"
+	}
+	if v.Problem != "" {
+		text += ", but " + v.Problem
+	}
+	return text
 }
 
 func volumeSummary(v volume.Info) string {
@@ -107,6 +143,10 @@ volume exists with the same limits. Space is not reserved.`}
 	maxFiles := maxFilesFlag(cmd)
 	cmd.Flags().Var(accountValue{&spec.UID, accounts.Users()}, "uid", "`name` or number of its directory's owner")
 	cmd.Flags().Var(accountValue{&spec.GID, accounts.Groups()}, "gid", "`name` or number of its directory's group")
+	cmd.Flags().StringVar(&spec.Layout.Pool, "pool", "", "`name` of the data pool for its files")
+	cmd.Flags().Uint32Var(&spec.Layout.StripeCount, "stripe-count", 0, "objects that take turns in a file (default: 1)")
+	stripeUnit := cmd.Flags().String("stripe-unit", "", "`size` that goes to one object before the next (default: the object size)")
+	objectSize := cmd.Flags().String("object-size", "", "`size` of the objects of its files (default: 4MiB)")
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
 		bits, err := strconv.ParseUint(*mode, 8, 12)
 		if err != nil || bits == 0 {
@@ -115,8 +155,25 @@ volume exists with the same limits. Space is not reserved.`}
 		if spec.Size, err = parseVolumeSize(*size); err != nil {
 			return volume.Info{}, err
 		}
+		if spec.Layout.StripeUnit, err = parseLayoutSize("--stripe-unit", *stripeUnit); err != nil {
+			return volume.Info{}, err
+		}
+		if spec.Layout.ObjectSize, err = parseLayoutSize("--object-size", *objectSize); err != nil {
+			return volume.Info{}, err
+		}
 		spec.Name, spec.Mode, spec.MaxFiles = name, uint32(bits), maxFiles()
 		return m.Create(ctx, spec)
+	})
+}
+
+func volumeAdoptCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "adopt NAME PATH", Short: "Let pods and keys use an existing directory as a volume", Args: cobra.ExactArgs(2),
+		Long: `PATH begins at the root of the file system, not at a mount point. It may also be a snapshot,
+DIR/.snap/NAME. Nothing is moved or changed, and removing the volume leaves every file.`}
+	readOnly := cmd.Flags().Bool("ro", false, "let its users only read")
+	line := func(v volume.Info) string { return "volume " + v.Name + " stands for " + adoptedText(v) }
+	return volumeVerb(cmd, line, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
+		return m.Adopt(ctx, name, cmd.Flags().Arg(1), *readOnly)
 	})
 }
 
@@ -124,8 +181,17 @@ func volumeListCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "ls", Short: "List volumes", Args: cobra.NoArgs}
 	table := func(list []volume.Info) string {
 		rows := []string{"NAME\tSIZE\tUSED\tFILES\tCREATED"}
+		anyAdopted := slices.ContainsFunc(list, func(v volume.Info) bool { return v.Adopted })
+		if anyAdopted {
+			rows[0] += "\tADOPTED"
+		}
 		for _, v := range list {
-			cells := []string{v.Name, report.Size(v.Size), report.Size(v.Used), volumeFiles(v), v.Created.Format(time.DateOnly)}
+			cells := []string{v.Name, volumeSize(v), report.Size(v.Used), volumeFiles(v), v.Created.Format(time.DateOnly)}
+			if v.Adopted {
+				cells = append(cells, adoptedText(v))
+			} else if anyAdopted {
+				cells = append(cells, "-")
+			}
 			rows = append(rows, strings.Join(cells, "\t"))
 		}
 		return strings.Join(rows, "\n")
@@ -138,8 +204,16 @@ func volumeListCmd() *cobra.Command {
 func volumeInfoCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "info NAME", Short: "Show a volume's limits and usage", Args: cobra.ExactArgs(1)}
 	lines := func(v volume.Info) string {
-		return fmt.Sprintf("name\t%s\npath\t%s\nsize\t%s\nused\t%s\nfiles\t%s\ncreated\t%s", v.Name, v.Path,
-			report.Size(v.Size), report.Size(v.Used), volumeFiles(v), v.Created.Format(time.RFC3339))
+		text := fmt.Sprintf("name\t%s\npath\t%s\nsize\t%s\nused\t%s\nfiles\t%s\ncreated\t%s", v.Name, printable.Escape(v.Path),
+			volumeSize(v), report.Size(v.Used), volumeFiles(v), v.Created.Format(time.RFC3339))
+		if l := v.Layout; l.Pool != "" {
+			text += fmt.Sprintf("\nlayout\tpool %s, objects of %s, %d stripes of %s", printable.Escape(l.Pool),
+				report.Size(uint64(l.ObjectSize)), l.StripeCount, report.Size(uint64(l.StripeUnit)))
+		}
+		if v.Adopted {
+			text += "\nadopted\t" + adoptedText(v)
+		}
+		return text
 	}
 	return volumeVerb(cmd, lines, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
 		return m.Get(ctx, name)
@@ -162,13 +236,28 @@ func volumeRemoveCmd() *cobra.Command {
 	type removal struct {
 		Name    string `json:"name"`
 		Removed bool   `json:"removed"`
+		Kept    string `json:"kept,omitempty"` // what an adopted volume stood for
 	}
 	cmd := &cobra.Command{Use: "rm NAME", Short: "Delete a volume with all its files", Args: cobra.ExactArgs(1),
 		Long: `Revokes the volume's keys, which ends its mounts, and returns. The files are deleted in
-the background, and so are its snapshots, except for those of Kubernetes. This cannot be undone.`}
-	line := func(r removal) string { return "removed volume " + r.Name + "; its space is freed in the background" }
+the background, and so are its snapshots, except for those of Kubernetes. This cannot be undone.
+An adopted volume loses only its name and its keys, and its files stay.`}
+	line := func(r removal) string {
+		if r.Kept != "" {
+			return "removed volume " + r.Name + " and its keys; it stood for " + printable.Escape(r.Kept) + ", which is not changed"
+		}
+		return "removed volume " + r.Name + "; its space is freed in the background"
+	}
 	return volumeVerb(cmd, line, func(ctx context.Context, m *volume.Manager, name string) (removal, error) {
-		return removal{name, true}, m.Remove(ctx, name)
+		v, err := m.Get(ctx, name)
+		if err != nil && !errors.Is(err, volume.ErrNotFound) { // Remove completes an interrupted removal
+			return removal{}, err
+		}
+		r := removal{Name: name, Removed: true}
+		if v.Adopted {
+			r.Kept = cmp.Or(v.Snapshot, v.Path)
+		}
+		return r, m.Remove(ctx, name)
 	})
 }
 
@@ -194,7 +283,8 @@ func volumeKeyCmd() *cobra.Command {
 		case err != nil:
 			return keyFile{}, err
 		case !c.HasKey():
-			return keyFile{}, fmt.Errorf("this cluster is open and has no keys: mount with -o subdir=%s", volume.Path(name))
+			v, err := m.Get(ctx, name)
+			return keyFile{}, cmp.Or(err, fmt.Errorf("this cluster is open and has no keys: mount with -o subdir=%s", printable.Escape(v.Path)))
 		case *out == "-":
 			return keyFile{Config: c.Text()}, nil
 		}

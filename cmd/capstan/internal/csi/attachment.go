@@ -23,7 +23,11 @@ func (c *controller) ControllerPublishVolume(ctx context.Context, req *spec.Cont
 		return nil, err
 	}
 	defer unlock()
-	if _, err := c.get(ctx, id); err != nil {
+	if err := checkID(id); err != nil {
+		return nil, err
+	}
+	v, err := c.volumes.Usable(ctx, id)
+	if err != nil {
 		return nil, err
 	}
 	if c.seal == nil && node != c.ownNode { // a node that depends on sealed keys cannot register
@@ -46,7 +50,9 @@ func (c *controller) ControllerPublishVolume(ctx context.Context, req *spec.Cont
 	if err != nil {
 		return nil, err
 	}
-	return &spec.ControllerPublishVolumeResponse{PublishContext: c.seal.seal(config.Text(), id, node)}, nil
+	publishContext := c.seal.seal(config.Text(), id, node)
+	placeOf(v).addTo(publishContext)
+	return &spec.ControllerPublishVolumeResponse{PublishContext: publishContext}, nil
 }
 
 // ControllerUnpublishVolume fences a node. It cannot tell a node that has unmounted from one that

@@ -54,7 +54,7 @@ func withCode(err error) error {
 	}
 	code := codes.Unavailable
 	switch {
-	case errors.Is(err, volume.ErrInvalid):
+	case errors.Is(err, volume.ErrInvalid), errors.Is(err, volume.ErrAdopted):
 		code = codes.InvalidArgument
 	case errors.Is(err, volume.ErrNotFound), errors.Is(err, attach.ErrUnknownNode):
 		code = codes.NotFound
@@ -64,7 +64,7 @@ func withCode(err error) error {
 		code = codes.OutOfRange
 	case errors.Is(err, volume.ErrCloning):
 		code = codes.Aborted
-	case errors.Is(err, attach.ErrInUse):
+	case errors.Is(err, attach.ErrInUse), errors.Is(err, volume.ErrUnusable):
 		code = codes.FailedPrecondition
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT), errors.Is(err, syscall.EMLINK):
 		code = codes.ResourceExhausted

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -38,6 +39,7 @@ func (c *controller) ControllerGetCapabilities(context.Context, *spec.Controller
 		spec.ControllerServiceCapability_RPC_LIST_SNAPSHOTS,
 		spec.ControllerServiceCapability_RPC_CLONE_VOLUME,
 		spec.ControllerServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER,
+		spec.ControllerServiceCapability_RPC_MODIFY_VOLUME,
 	} {
 		reply.Capabilities = append(reply.Capabilities, &spec.ControllerServiceCapability{
 			Type: &spec.ControllerServiceCapability_Rpc{Rpc: &spec.ControllerServiceCapability_RPC{Type: rpc}},
@@ -51,19 +53,17 @@ func describe(v volume.Info) *spec.Volume {
 }
 
 func parseCreate(req *spec.CreateVolumeRequest) (volume.Spec, error) {
-	want, err := parseParameters(req.Parameters)
+	want, err := parseParameters(req.Parameters, req.MutableParameters)
 	switch err = cmp.Or(required("volume name", req.Name), checkCapabilities(req.VolumeCapabilities), err); {
 	case err != nil:
 		return want, err
 	case len(req.VolumeCapabilities) == 0:
 		return want, errNoCapabilities
-	case len(req.MutableParameters) > 0:
-		return want, invalid("Capstan has no VolumeAttributesClass parameters")
 	}
 	if want.Source, err = parseSource(req.VolumeContentSource); err != nil {
 		return want, err
 	}
-	want.Name = volumeID(req.Name)
+	want.Name, want.ReadOnly = volumeID(req.Name), onlyRead(req.VolumeCapabilities)
 	want.Size, err = chooseSize(req.CapacityRange)
 	return want, err
 }
@@ -82,6 +82,9 @@ func (c *controller) CreateVolume(ctx context.Context, req *spec.CreateVolumeReq
 	switch {
 	case err != nil && (!errors.Is(err, volume.ErrExists) || v.Size == 0):
 		return nil, err
+	case v.Adopted: // it reads a snapshot, and has no size of its own
+	case !want.AcceptsLayout(v):
+		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with another layout", v.Name)
 	case !fits(v.Size, req.CapacityRange):
 		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with a size of %d bytes", v.Name, v.Size)
 	case !want.AcceptsFileLimit(v):
@@ -153,6 +156,8 @@ func (c *controller) ControllerExpandVolume(ctx context.Context, req *spec.Contr
 	defer unlock()
 	v, err := c.get(ctx, req.VolumeId)
 	switch {
+	case err == nil && v.Adopted:
+		err = fmt.Errorf("expand volume %s: it %w", v.Name, volume.ErrAdopted)
 	case err != nil || fits(v.Size, req.CapacityRange):
 	case v.Size > size:
 		err = status.Errorf(codes.OutOfRange, "volume %s has %d bytes and cannot shrink", v.Name, v.Size)
@@ -162,6 +167,21 @@ func (c *controller) ControllerExpandVolume(ctx context.Context, req *spec.Contr
 	return &spec.ControllerExpandVolumeResponse{CapacityBytes: int64(v.Size)}, err
 }
 
+// ControllerModifyVolume changes what its parameters name, and leaves the rest.
+func (c *controller) ControllerModifyVolume(ctx context.Context, req *spec.ControllerModifyVolumeRequest) (*spec.ControllerModifyVolumeResponse, error) {
+	want, err := parseParameters(nil, req.MutableParameters)
+	if err = cmp.Or(checkID(req.VolumeId), err); err != nil {
+		return nil, err
+	}
+	unlock, err := c.locks.lock(ctx, req.VolumeId)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	want.Name = req.VolumeId
+	return &spec.ControllerModifyVolumeResponse{}, c.volumes.Modify(ctx, want)
+}
+
 func (c *controller) ValidateVolumeCapabilities(ctx context.Context, req *spec.ValidateVolumeCapabilitiesRequest) (*spec.ValidateVolumeCapabilitiesResponse, error) {
 	if len(req.VolumeCapabilities) == 0 {
 		return nil, errNoCapabilities
@@ -169,12 +189,13 @@ func (c *controller) ValidateVolumeCapabilities(ctx context.Context, req *spec.V
 	if _, err := c.get(ctx, req.VolumeId); err != nil {
 		return nil, err
 	}
-	_, err := parseParameters(req.Parameters)
+	_, err := parseParameters(req.Parameters, req.MutableParameters)
 	if err = cmp.Or(checkCapabilities(req.VolumeCapabilities), err); err != nil {
 		return &spec.ValidateVolumeCapabilitiesResponse{Message: status.Convert(err).Message()}, nil
 	}
 	return &spec.ValidateVolumeCapabilitiesResponse{Confirmed: &spec.ValidateVolumeCapabilitiesResponse_Confirmed{
 		VolumeContext: req.VolumeContext, VolumeCapabilities: req.VolumeCapabilities, Parameters: req.Parameters,
+		MutableParameters: req.MutableParameters,
 	}}, nil
 }
 
@@ -210,7 +231,8 @@ func (c *controller) ListVolumes(ctx context.Context, req *spec.ListVolumesReque
 }
 
 func (c *controller) GetCapacity(ctx context.Context, req *spec.GetCapacityRequest) (*spec.GetCapacityResponse, error) {
-	if _, err := parseParameters(req.Parameters); err != nil {
+	want, err := parseParameters(req.Parameters, nil)
+	if err != nil {
 		return nil, err
 	}
 	for _, vc := range req.VolumeCapabilities { // the provisioner gives no access mode here
@@ -218,7 +240,12 @@ func (c *controller) GetCapacity(ctx context.Context, req *spec.GetCapacityReque
 			return &spec.GetCapacityResponse{}, nil
 		}
 	}
-	_, free, err := c.volumes.Capacity(ctx)
+	var free uint64
+	if want.Layout.Pool == "" {
+		_, free, err = c.volumes.Capacity(ctx)
+	} else {
+		free, err = c.volumes.PoolCapacity(ctx, want.Layout.Pool)
+	}
 	return &spec.GetCapacityResponse{AvailableCapacity: int64(free)}, err
 }
 

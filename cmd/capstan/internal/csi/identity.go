@@ -22,9 +22,11 @@ func (i *identity) GetPluginInfo(context.Context, *spec.GetPluginInfoRequest) (*
 // GetPluginCapabilities describes the driver as a whole, whichever services this process runs.
 func (i *identity) GetPluginCapabilities(context.Context, *spec.GetPluginCapabilitiesRequest) (*spec.GetPluginCapabilitiesResponse, error) {
 	service := &spec.PluginCapability_Service{Type: spec.PluginCapability_Service_CONTROLLER_SERVICE}
+	groups := &spec.PluginCapability_Service{Type: spec.PluginCapability_Service_GROUP_CONTROLLER_SERVICE}
 	online := &spec.PluginCapability_VolumeExpansion{Type: spec.PluginCapability_VolumeExpansion_ONLINE}
 	return &spec.GetPluginCapabilitiesResponse{Capabilities: []*spec.PluginCapability{
 		{Type: &spec.PluginCapability_Service_{Service: service}},
+		{Type: &spec.PluginCapability_Service_{Service: groups}},
 		{Type: &spec.PluginCapability_VolumeExpansion_{VolumeExpansion: online}},
 	}}, nil
 }

@@ -19,7 +19,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
-	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
@@ -42,6 +41,10 @@ func (n *node) ensureMounted(ctx context.Context, r *record, want capability, pu
 	if err != nil {
 		return err
 	}
+	at, err := n.place(ctx, r.id, publishContext)
+	if err != nil {
+		return err
+	}
 	if err := unmount(r.Staging); err != nil {
 		return err
 	}
@@ -52,8 +55,15 @@ func (n *node) ensureMounted(ctx context.Context, r *record, want capability, pu
 	if err := r.saveWithConfig(config); err != nil {
 		return err
 	}
-	return n.runMount(ctx, r, "--conf", r.file(configFile), "--log", r.file("mount.log"),
-		"--subdir", volume.Path(r.id), "-o", "restart,cache_root_acl,"+strings.Join(slices.Concat(r.Options, n.cache.Options()), ","))
+	options := slices.Concat([]string{"restart", "cache_root_acl"}, r.Options, n.cache.Options(), at.options())
+	err = n.runMount(ctx, r, "--conf", r.file(configFile), "--log", r.file("mount.log"), "--subdir", at.path, "-o", strings.Join(options, ","))
+	if err != nil {
+		return err
+	}
+	if err := at.checkMounted(r.Staging); err != nil {
+		return errors.Join(fmt.Errorf("volume %s: %w", r.id, err), unmount(r.Staging))
+	}
+	return nil
 }
 
 // beyondRecovery reports whether a probe has found no mount, a dead one or a fenced one.

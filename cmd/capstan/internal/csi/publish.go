@@ -39,7 +39,7 @@ func (n *node) NodePublishVolume(ctx context.Context, req *spec.NodePublishVolum
 		}
 		// A restarted kubelet publishes again for running pods, which may have changed the mode.
 		if _, again := r.Targets[target]; !again && want.group >= 0 && flags&unix.MS_RDONLY == 0 {
-			if err := grantGroup(r.Staging, want.group); err != nil {
+			if err := n.applyGroup(ctx, r, want.group, req.PublishContext); err != nil {
 				return fmt.Errorf("apply fsGroup %d to volume %s: %w", want.group, r.id, err)
 			}
 		}
@@ -103,6 +103,15 @@ func (n *node) bind(staging, target string, flags uintptr) error {
 		}
 	}
 	return n.host.Mount("", target, unix.MS_BIND|unix.MS_REMOUNT|flags)
+}
+
+// applyGroup leaves an adopted directory as it is.
+func (n *node) applyGroup(ctx context.Context, r *record, gid int, publishContext map[string]string) error {
+	at, err := n.place(ctx, r.id, publishContext)
+	if err != nil || at.adopted() {
+		return err
+	}
+	return grantGroup(r.Staging, gid)
 }
 
 // grantGroup gives a volume's root to a group. What is created below inherits the group through

@@ -3,8 +3,6 @@ package csi
 import (
 	"crypto/sha256"
 	"fmt"
-	"maps"
-	"math"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,15 +15,9 @@ import (
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/volume"
-	"github.com/capstan-fs/capstan/internal/base/units"
-	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	defaultSize = 1 << 30
-	defaultMode = 0o777 // as an emptyDir: pods of any user can write
-	maxOwnerID  = math.MaxUint32 - 1
-)
+const defaultSize = 1 << 30
 
 func invalid(format string, args ...any) error {
 	return status.Errorf(codes.InvalidArgument, format, args...)
@@ -79,50 +71,6 @@ func chooseSize(r *spec.CapacityRange) (uint64, error) {
 
 func fits(size uint64, r *spec.CapacityRange) bool {
 	return size >= uint64(r.GetRequiredBytes()) && (r.GetLimitBytes() == 0 || size <= uint64(r.GetLimitBytes()))
-}
-
-// parseParameters reads the parameters of a StorageClass.
-func parseParameters(params map[string]string) (s volume.Spec, err error) {
-	s.Mode = defaultMode
-	for _, key := range slices.Sorted(maps.Keys(params)) {
-		number := func(base int, least, most uint64, want string) uint64 {
-			n, bad := strconv.ParseUint(params[key], base, 64)
-			if bad != nil || n < least || n > most {
-				err = invalid("StorageClass parameter %s is %q, but must be %s", key, params[key], want)
-			}
-			return n
-		}
-		rate := func(parse func(string) (uint64, error), want string) uint64 {
-			n, bad := parse(params[key])
-			if bad != nil || n > wire.MaxRate {
-				err = invalid("StorageClass parameter %s is %q, but must be %s, up to 2^50", key, params[key], want)
-			}
-			return n
-		}
-		switch key {
-		case "maxBytesPerSecond":
-			s.BytesPerSecond = rate(units.Bytes, "a size such as 100Mi")
-		case "maxOpsPerSecond":
-			s.OpsPerSecond = rate(units.Count, "a number of operations")
-		case "maxFiles":
-			n, bad := units.Count(params[key])
-			s.MaxFiles = &n
-			if bad != nil || n > math.MaxInt64 {
-				err = invalid("StorageClass parameter %s is %q, but must be a number of files", key, params[key])
-			}
-		case "mode":
-			s.Mode = uint32(number(8, 1, 0o7777, "an octal mode such as 0770"))
-		case "uid":
-			s.UID = uint32(number(10, 0, maxOwnerID, "a numeric user id"))
-		case "gid":
-			s.GID = uint32(number(10, 0, maxOwnerID, "a numeric group id"))
-		default:
-			if !strings.HasPrefix(key, "csi.storage.k8s.io/") {
-				err = invalid("unknown StorageClass parameter %q: Capstan has maxBytesPerSecond, maxOpsPerSecond, maxFiles, mode, uid and gid", key)
-			}
-		}
-	}
-	return s, err
 }
 
 // sharing is what an access mode allows.
@@ -190,4 +138,9 @@ func checkCapabilities(all []*spec.VolumeCapability) error {
 		}
 	}
 	return nil
+}
+
+// onlyRead reports whether all of some checked capabilities are read-only.
+func onlyRead(all []*spec.VolumeCapability) bool {
+	return !slices.ContainsFunc(all, func(vc *spec.VolumeCapability) bool { return !accessModes[vc.GetAccessMode().GetMode()].readOnly })
 }

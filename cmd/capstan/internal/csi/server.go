@@ -78,6 +78,8 @@ func Serve(ctx context.Context, o Options) (err error) {
 		}
 		defer func() { err = errors.Join(err, ctl.volumes.Close()) }()
 		spec.RegisterControllerServer(server, ctl)
+		spec.RegisterGroupControllerServer(server, &groupController{volumes: ctl.volumes})
+		defer startTidying(ctx, ctl.volumes, o.Log)()
 	}
 	if o.NodeID != "" {
 		if o.StateDir == "" {

@@ -20,18 +20,25 @@ func parseSource(s *spec.VolumeContentSource) (volume.Source, error) {
 }
 
 func describeSnapshot(s volume.Snapshot) *spec.Snapshot {
-	return &spec.Snapshot{SnapshotId: s.ID, SourceVolumeId: s.Volume, SizeBytes: int64(s.Bytes),
-		CreationTime: timestamppb.New(s.Created), ReadyToUse: true}
+	return &spec.Snapshot{SnapshotId: s.ID, SourceVolumeId: s.Volume, SizeBytes: int64(s.Size),
+		CreationTime: timestamppb.New(s.Created), ReadyToUse: true, GroupSnapshotId: s.Group}
+}
+
+func checkNoParameters(class string, params map[string]string) error {
+	for key := range params {
+		if !strings.HasPrefix(key, kubernetesPrefix) {
+			return invalid("unknown %s parameter %q: Capstan has none", class, key)
+		}
+	}
+	return nil
 }
 
 func (c *controller) CreateSnapshot(ctx context.Context, req *spec.CreateSnapshotRequest) (*spec.CreateSnapshotResponse, error) {
 	if err := cmp.Or(required("snapshot name", req.Name), checkID(req.SourceVolumeId)); err != nil {
 		return nil, err
 	}
-	for key := range req.Parameters {
-		if !strings.HasPrefix(key, "csi.storage.k8s.io/") {
-			return nil, invalid("unknown VolumeSnapshotClass parameter %q: Capstan has none", key)
-		}
+	if err := checkNoParameters("VolumeSnapshotClass", req.Parameters); err != nil {
+		return nil, err
 	}
 	unlock, err := c.locks.lock(ctx, req.SourceVolumeId)
 	if err != nil {
