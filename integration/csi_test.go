@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -145,10 +146,15 @@ func (d *csiDriver) wantCode(want codes.Code, err error) {
 
 func TestCSISanity(t *testing.T) {
 	d := startCSI(t, harness.Up(t, harness.Secure()), "node1")
-	out, err := exec.CommandContext(t.Context(), harness.Need(t, "go"), "tool", "csi-sanity", "--ginkgo.no-color",
+	must(t, os.WriteFile(d.path("mutable.yaml"), []byte(`{maxFiles: "100000", maxOpsPerSecond: "5000", stripeCount: "2"}`), 0o600))
+	out, err := exec.CommandContext(t.Context(), harness.Need(t, "go"), "tool", "csi-sanity", "--ginkgo.no-color", "--ginkgo.v",
+		"--csi.testvolumemutableparameters", d.path("mutable.yaml"),
 		"--csi.endpoint", d.endpoint, "--csi.mountdir", d.path("pods"), "--csi.stagingdir", d.path("stage")).CombinedOutput()
 	t.Logf("%s", out)
 	must(t, err)
+	if skipped := regexp.MustCompile(`(?i)(modify ?volume|GroupControllerService|VolumeGroupSnapshots) not supported`).Find(out); skipped != nil {
+		t.Errorf("csi-sanity has skipped specs: %s", skipped)
+	}
 	d.wantMounts()
 }
 

@@ -55,6 +55,7 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"snapshot", 6, anybody, oneHome, takeSnapshot},
 	{"read-snapshot", 3, rootOnly, oneHome, readSnapshot},
 	{"snapshot-all", 1, rootOnly, allHomes, snapshotAllHomes},
+	{"snapshot-group", 2, rootOnly, allHomes, snapshotGroup},
 	{"schedule", 1, ownerOnly, oneHome, schedule},
 	{"hoard", 1, ownerOnly, oneHome, hoard},
 	{"symlink", 2, ownerOnly, allHomes, symlink},

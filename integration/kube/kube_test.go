@@ -23,6 +23,11 @@ func TestKubernetes(t *testing.T) {
 		{"drain with a dead disk", drainWithDeadDisk},
 		{"space returns", deleteClaim},
 		{"a database from a snapshot and from a clone", restoreDatabase},
+		{"an adopted directory", adoptDirectory},
+		{"pool, layout and changed limits", chooseAndChange},
+		{"backup from a snapshot", backUpAndRestore},
+		{"an abandoned clone", abandonClone},
+		{"PostgreSQL from a group snapshot", recoverPostgres},
 		{"static volume after a restart of the servers", staticVolume},
 		{"bad parameter", badParameter},
 		{"outside cluster", outsideCluster},
@@ -124,7 +129,7 @@ func deleteClaim(c cluster) {
 }
 
 func staticVolume(c cluster) {
-	c.sh(admin + "volume create dataset --size 32MiB; mkdir mnt; " + admin + `mount --subdir /volumes/dataset mnt
+	c.sh(admin + "volume create dataset --size 32MiB; mkdir -p mnt; " + admin + `mount --subdir /volumes/dataset mnt
 		echo hello >mnt/greeting; capstan umount mnt`)
 	c.sh("kubectl -n capstan delete pods -l app.kubernetes.io/component=server")
 	c.create(`{apiVersion: v1, kind: PersistentVolume, metadata: {name: dataset}, spec: {

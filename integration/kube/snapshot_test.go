@@ -21,8 +21,7 @@ func restoreDatabase(c cluster) {
 	c.await("1", sql("db", "select count(*) > 20 from a"))
 	committed := c.sh(sql("db", "select count(*) from a"))
 
-	c.create(`{apiVersion: snapshot.storage.k8s.io/v1, kind: VolumeSnapshot, metadata: {name: db},
-  spec: {source: {persistentVolumeClaimName: db}}}`,
+	c.create(volumeSnapshot("db", "db"),
 		claimFrom("cloned", "kind: PersistentVolumeClaim, name: db"), pod{name: "cloned", node: "node2", claim: "cloned"}.manifest())
 	c.await("true", "kubectl get volumesnapshot db -o jsonpath={.status.readyToUse}")
 	c.awaitPods("cloned")
@@ -30,7 +29,7 @@ func restoreDatabase(c cluster) {
 	c.await("1", sql("db", "select count(*) > "+later+" from a"))
 	c.sh("kubectl delete pod/db pvc/db")
 
-	c.create(claimFrom("restored", "apiGroup: snapshot.storage.k8s.io, kind: VolumeSnapshot, name: db"),
+	c.create(claimOfSnapshot("restored", "db"),
 		pod{name: "restored", node: "node1", claim: "restored"}.manifest())
 	c.awaitPods("restored")
 	c.sh("kubectl delete volumesnapshot db")

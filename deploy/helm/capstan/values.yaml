@@ -59,13 +59,17 @@ storageClass:
   name: capstan
   default: false
   reclaimPolicy: Delete
-  parameters: {} # maxFiles, maxBytesPerSecond, maxOpsPerSecond, mode, uid, gid; all as strings
+  # maxFiles, maxBytesPerSecond, maxOpsPerSecond, pool, stripeUnit, stripeCount, objectSize, mode, uid
+  # and gid; all as strings.
+  parameters: {}
   mountOptions: []
 
 snapshots:
   # Runs the snapshotter, and adds a VolumeSnapshotClass with the name and policy of the StorageClass.
   # With auto it does so if Kubernetes has the VolumeSnapshot CRDs.
   enabled: auto
+  # Likewise for VolumeGroupSnapshots, whose CRDs must have version v1.
+  groups: auto
 
 controller:
   replicas: 1

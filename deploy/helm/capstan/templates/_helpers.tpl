@@ -55,3 +55,11 @@ livenessProbe:
 {{- if not (has $enabled (list "auto" "true" "false")) }}{{ fail "snapshots.enabled must be auto, true or false" }}{{ end }}
 {{- if or (eq $enabled "true") (and (eq $enabled "auto") (.Capabilities.APIVersions.Has "snapshot.storage.k8s.io/v1")) }}yes{{ end }}
 {{- end }}
+
+{{/* Not empty if it also serves VolumeGroupSnapshots. */}}
+{{- define "capstan.groupSnapshots" -}}
+{{- $enabled := toString (dig "snapshots" "groups" "auto" .Values.AsMap) }}
+{{- if not (has $enabled (list "auto" "true" "false")) }}{{ fail "snapshots.groups must be auto, true or false" }}{{ end }}
+{{- $found := .Capabilities.APIVersions.Has "groupsnapshot.storage.k8s.io/v1" }}
+{{- if and (include "capstan.snapshots" .) (or (eq $enabled "true") (and (eq $enabled "auto") $found)) }}yes{{ end }}
+{{- end }}

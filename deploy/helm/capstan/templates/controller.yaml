@@ -49,7 +49,7 @@ spec:
             {{- if eq . "resizer" }}
             - --handle-volume-inuse-error=false # so that it need not watch pods
             {{- else if eq . "snapshotter" }}
-            - --feature-gates=CSIVolumeGroupSnapshot=false # whose CRDs may be missing
+            - --feature-gates=CSIVolumeGroupSnapshot={{ not (empty (include "capstan.groupSnapshots" $)) }}
             {{- end }}
           {{- include "capstan.unprivileged" $ | nindent 10 }}
           resources: {{ toJson $.Values.controller.resources }}
