@@ -169,3 +169,43 @@ func TestOlderReleaseLeavesAnAdoptedVolumeAlone(t *testing.T) {
 	says(t, c, []string{"mon_addrs"}, "volume", "key", "set", "--out", "-")
 	sh(t, m, "grep -q data set/f")
 }
+
+func TestClaimsOnAnOlderCluster(t *testing.T) {
+	for _, release := range harness.Releases[1:] {
+		t.Run(release, func(t *testing.T) {
+			c := harness.Up(t, harness.WithBinary(harness.BinaryOf(t, release)))
+			c.UseBinary(harness.Binary(t))
+			d, m := startCSI(t, c, "node1"), c.Mount()
+			sh(t, m, "mkdir set other; echo data >set/f")
+			c.Must("volume", "adopt", "set", "/set")
+			must(t, errors.Join(d.attach("set"), d.stage("set")))
+			d.wantFile("stage/f", "data\n")
+			must(t, errors.Join(d.unstage("set"), d.createFrom("data", nil, map[string]string{"stripeCount": "2"})))
+			if release == "0.2.0" { // it has no snapshots
+				return
+			}
+			refuses(t, c, []string{"no snapshot was taken", "version 0.4.0"}, "snap", "create", "s", m+"/set", m+"/other")
+			c.Must("snap", "create", "s", m+"/set")
+			refuses(t, c, []string{"version 0.4.0"}, "volume", "adopt", "old", "/set/.snap/s")
+			r, err := d.CreateSnapshot(t.Context(), &spec.CreateSnapshotRequest{Name: "s", SourceVolumeId: "data"})
+			must(t, err)
+			d.use.AccessMode.Mode = spec.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
+			must(t, d.createFrom("backup", csiSnapshot(r.Snapshot.SnapshotId), nil))
+			sh(t, m, "test -d volumes/backup") // a clone
+		})
+	}
+}
+
+func TestCSIRestoresMoreFilesThanTheDefaultLimit(t *testing.T) {
+	c := snapCluster(t, harness.Args("--osds", "1"))
+	d, m := startCSI(t, c, "node1"), c.Mount()
+	c.Must("volume", "create", "many", "--size", "1MiB", "--max-files", "17000")
+	sh(t, m+"/volumes/many", "seq 16500 | xargs touch")
+	r, err := d.CreateSnapshot(t.Context(), &spec.CreateSnapshotRequest{Name: "s", SourceVolumeId: "many"})
+	must(t, err)
+	for range 2 {
+		must(t, csiErr(d.CreateVolume(t.Context(), &spec.CreateVolumeRequest{Name: "restored", VolumeCapabilities: []*spec.VolumeCapability{d.use},
+			CapacityRange: &spec.CapacityRange{RequiredBytes: r.Snapshot.SizeBytes}, VolumeContentSource: csiSnapshot(r.Snapshot.SnapshotId)})))
+	}
+	says(t, c, []string{"16501/17000"}, "volume", "info", "restored")
+}

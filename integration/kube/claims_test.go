@@ -51,6 +51,7 @@ func adoptDirectory(c cluster) {
 	c.create(pod{name: "late", node: "node2", claim: "live"}.manifest())
 	c.await("is now another directory than the adopted one", "kubectl events --for pod/late")
 	c.sh(withMount("rmdir mnt/sets/live; mv mnt/sets/moved mnt/sets/live"))
+	c.awaitPods("late")
 
 	c.sh("kubectl delete pod/late pvc/live")
 	c.awaitNoVolumes()
@@ -101,7 +102,7 @@ func backUpAndRestore(c cluster) {
 	c.sh(withMount("test -L mnt/volumes/" + c.volumeOf("backup"))) // a record, and no clone
 
 	c.sh("kubectl delete pod/again pvc/again pvc/app volumesnapshot/nightly")
-	c.await("gone", withMount(`ls -d mnt/volumes/.deleted.*; [ -z "$(ls -A mnt/volumes/.removed.pvc-*)" ] && echo gone`))
+	c.await("gone", withMount(`ls -d mnt/volumes/.deleted.*; left=$(ls -A mnt/volumes/.removed.pvc-*); [ -z "$left" ] && echo gone`))
 	c.prints("old", inPod("backup", "cat /data/note"))
 	c.fails("Read-only file system", inPod("backup", "touch /data/new"))
 	c.sh("kubectl delete pod/backup pvc/backup")

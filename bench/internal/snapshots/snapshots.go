@@ -30,13 +30,13 @@ type bench struct {
 }
 
 var rows = map[string]func(bench){"take": bench.takeAndDiff, "pause": bench.pause, "remove": bench.remove,
-	"overwrite": bench.overwrite, "clone": bench.clone, "many": bench.many, "trim": bench.trim}
+	"overwrite": bench.overwrite, "clone": bench.clone, "many": bench.many, "trim": bench.trim, "group": bench.group, "claim": bench.claim}
 
 // Run gives each row a new cluster.
 func Run() {
 	rounds := rig.Count("rounds", 3, "rounds; the median counts")
 	files := rig.Count("files", 10_000, "files of a tree")
-	names := flag.String("rows", "take,pause,remove,overwrite,clone,many,trim", "what to measure")
+	names := flag.String("rows", "take,pause,remove,overwrite,clone,many,trim,group,claim", "what to measure")
 	peers := flag.String("peers", "capstan", "capstan, ceph or both; CephFS only has the row remove")
 	w := rig.Setup()
 	w.Beside(*peers, func() {

@@ -3,11 +3,14 @@ package volume_test
 import (
 	"os"
 	"slices"
+	"syscall"
 	"testing"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 func TestGroupIsTakenOnceAndFoundByItsID(t *testing.T) {
@@ -50,4 +53,31 @@ func TestFailedGroupLeavesNoSnapshot(t *testing.T) {
 	_, err := s.TakeGroup(t.Context(), s.name, []string{a, b})
 	expectError(t, err, volume.ErrExists)
 	s.expectSnapshotNames(dir)
+}
+
+func TestKeyNeedsTheRightToEveryDirectoryOfAGroup(t *testing.T) {
+	s := newSite(t)
+	dir := clustertest.Dir(t)
+	clustertest.Write(t, dir, files{"in/a/": "", "in/b/": "", "in/moved/": ""})
+	connect := func(snapshots bool) (takeWith func(other string) error) {
+		key := clustertest.ClientKey(t, wire.Identity{Path: clustertest.ClusterPath(t, dir+"/in"), Snapshots: snapshots})
+		c, k, dirs := clustertest.Session(t, key).Client, &client.Caller{}, map[string]wire.Ino{}
+		for _, name := range []string{"a", "b", "moved"} {
+			e, err := c.Lookup(k, c.Root(), name)
+			treetest.Must(t, err)
+			dirs[name] = e.Ino
+		}
+		return func(other string) error {
+			return c.Setxattr(k, client.SnapDir(dirs["a"]), wire.SnapGroupXattr, wire.SnapGroupValue(other, []wire.Ino{dirs[other]}), 0)
+		}
+	}
+	without, with := connect(false), connect(true)
+	treetest.Must(t, os.Rename(dir+"/in/moved", dir+"/moved"))
+
+	expectError(t, without("b"), syscall.EPERM)
+	expectError(t, with("moved"), syscall.EACCES)
+	expectError(t, with("a"), syscall.EINVAL)
+	treetest.Must(t, with("b"))
+	s.expectSnapshotNames(dir+"/in/a", "b")
+	s.expectSnapshotNames(dir + "/moved")
 }

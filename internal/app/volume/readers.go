@@ -3,6 +3,7 @@ package volume
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -15,7 +16,9 @@ import (
 // the other. The mark is a symbolic link to the snapshot's ID, and goes only after the snapshot.
 const markPrefix = ".deleted."
 
-func markName(ref wire.SnapRef) string { return fmt.Sprint(markPrefix, uint64(ref.ID)) }
+func markName(ref wire.SnapRef) string {
+	return fmt.Sprintf("%s%x.%d", markPrefix, uint64(ref.Root), uint64(ref.ID))
+}
 
 // checkUnmarked returns ErrNotFound if only its readers keep a snapshot.
 func (t *tree) checkUnmarked(ref wire.SnapRef) error {
@@ -90,17 +93,16 @@ func (t *tree) deleteSnapshot(s Snapshot) error {
 // deleteMarkedSnapshots deletes those that have lost their last reader.
 func (m *Manager) deleteMarkedSnapshots(t *tree) error {
 	_, entries, err := t.listTop()
-	if err != nil {
+	marks := slices.DeleteFunc(entries, func(e client.DirEntry) bool { return !strings.HasPrefix(e.Name, markPrefix) })
+	if err != nil || len(marks) == 0 {
 		return err
 	}
 	inUse, err := t.snapshotsInUse() // after the marks were listed
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		if isLink(e.Mode) && strings.HasPrefix(e.Name, markPrefix) {
-			err = errors.Join(err, m.deleteMarked(t, e.Name, inUse))
-		}
+	for _, mark := range marks {
+		err = errors.Join(err, m.deleteMarked(t, mark.Name, inUse))
 	}
 	return err
 }
