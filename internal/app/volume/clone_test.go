@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 func (s site) expectEntries(want ...string) {
@@ -129,18 +130,18 @@ func TestFullVolumeRestoresAtTheSizeOfItsSnapshot(t *testing.T) {
 	treetest.Must(t, os.Link(dir+"/a", dir+"/b/a"), syscall.Setxattr(dir+"/a", "user.a", []byte("1234"), 0))
 	s.awaitUsage(s.name, 15, 4)
 	_, err := s.Resize(t.Context(), s.name, 15, new(uint64(4)))
-	treetest.Must(t, err)
+	treetest.Must(t, err, syscall.Setxattr(dir, wire.QuotaBytesXattr, []byte("14"), 0)) // as if writers had overshot
 	snapshot := s.snapshot(s.name, "")
 	_, err = s.Resize(t.Context(), s.name, size, nil)
 	treetest.Must(t, err)
-	if got := s.snapshot(s.name, "").Size; got != 15 {
+	if got := s.snapshot(s.name, "").Size; got != 14 {
 		t.Fatalf("the snapshot reports %d bytes", got)
 	}
 
 	for i, files := range []uint64{4, 0} {
 		restore := volume.Spec{Name: fmt.Sprint(s.name, i), Size: snapshot.Size, MaxFiles: &files, Source: volume.Source{Snapshot: snapshot.ID}}
 		info, err := s.Create(t.Context(), restore)
-		if err != nil || info.Size != 15 || info.MaxFiles != files {
+		if err != nil || info.Size != 14 || info.MaxFiles != files {
 			t.Fatalf("the restored volume is %+v, %v", info, err)
 		}
 		treetest.Same(t, dir+"/b", s.path(info.Name)+"/b")
