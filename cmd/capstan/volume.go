@@ -144,7 +144,7 @@ volume exists with the same limits. Space is not reserved.`}
 	cmd.Flags().Var(accountValue{&spec.UID, accounts.Users()}, "uid", "`name` or number of its directory's owner")
 	cmd.Flags().Var(accountValue{&spec.GID, accounts.Groups()}, "gid", "`name` or number of its directory's group")
 	cmd.Flags().StringVar(&spec.Layout.Pool, "pool", "", "`name` of the data pool for its files")
-	cmd.Flags().Uint32Var(&spec.Layout.StripeCount, "stripe-count", 0, "objects that take turns in a file (default: 1)")
+	stripeCount := cmd.Flags().Uint("stripe-count", 0, "objects that take turns in a file (default: 1)")
 	stripeUnit := cmd.Flags().String("stripe-unit", "", "`size` that goes to one object before the next (default: the object size)")
 	objectSize := cmd.Flags().String("object-size", "", "`size` of the objects of its files (default: 4MiB)")
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
@@ -155,6 +155,10 @@ volume exists with the same limits. Space is not reserved.`}
 		if spec.Size, err = parseVolumeSize(*size); err != nil {
 			return volume.Info{}, err
 		}
+		if *stripeCount > wire.MaxStripeCount {
+			return volume.Info{}, fmt.Errorf("--stripe-count %d: the limit is %d", *stripeCount, wire.MaxStripeCount)
+		}
+		spec.Layout.StripeCount = uint32(*stripeCount)
 		if spec.Layout.StripeUnit, err = parseLayoutSize("--stripe-unit", *stripeUnit); err != nil {
 			return volume.Info{}, err
 		}
