@@ -36,7 +36,7 @@ func (b bench) group() {
 	}
 	b.rounds *= 10
 	b.compare("pause of a writer, with seven more directories in its snapshot", func(round int, all bool) time.Duration {
-		args := []string{b.Capstan, "snap", "create", fmt.Sprint(round, all), dirs[0]}
+		args := []string{b.Capstan, "snap", "create", fmt.Sprintf("%d-%t", round, all), dirs[0]}
 		if all {
 			args = append(args, dirs[1:]...)
 		}
@@ -54,7 +54,7 @@ func (b bench) claim() {
 	snap := strings.TrimPrefix(take(b.fill("tree", 0), 0), b.dir)
 	b.rounds *= 5
 	b.compare(fmt.Sprintf("a mounted volume, with a snapshot of %d files", b.files), func(round int, ofSnapshot bool) time.Duration {
-		name := fmt.Sprint("v", round, ofSnapshot)
+		name := fmt.Sprintf("v%d-%t", round, ofSnapshot)
 		args := []string{"volume", "create", name, "--size", "1GiB", "--json"}
 		if ofSnapshot {
 			args = []string{"volume", "adopt", name, snap, "--json"}
