@@ -14,7 +14,7 @@ import (
 )
 
 // group gives eight writers a mount and a directory each. It compares the longest write of the first
-// during a snapshot of its directory with that during a snapshot of all eight.
+// during a snapshot of all eight with that during a single one: of its directory, or of their parent.
 func (b bench) group() {
 	var longest atomic.Int64
 	var stop atomic.Bool
@@ -35,16 +35,22 @@ func (b bench) group() {
 		})
 	}
 	b.rounds *= 10
-	b.compare("pause of a writer, with seven more directories in its snapshot", func(round int, all bool) time.Duration {
-		args := []string{b.Capstan, "snap", "create", fmt.Sprintf("%d-%t", round, all), dirs[0]}
-		if all {
-			args = append(args, dirs[1:]...)
+	taken := 0
+	pauseAgainst := func(single string) func(int, bool) time.Duration {
+		return func(_ int, group bool) time.Duration {
+			roots := []string{single}
+			if group {
+				roots = dirs
+			}
+			taken++
+			longest.Store(0)
+			rig.Run(append([]string{b.Capstan, "snap", "create", fmt.Sprint(taken)}, roots...)...)
+			time.Sleep(100 * time.Millisecond)
+			return time.Duration(longest.Load())
 		}
-		longest.Store(0)
-		rig.Run(args...)
-		time.Sleep(100 * time.Millisecond)
-		return time.Duration(longest.Load())
-	})
+	}
+	b.compare("pause with a group of eight, against one of its directories", pauseAgainst(dirs[0]))
+	b.compare("pause with a group of eight, against their parent", pauseAgainst(b.dir))
 	stop.Store(true)
 	writers.Wait()
 }
