@@ -30,6 +30,7 @@ type fileSystem struct {
 	drops              linkDrops
 	mounted            mountState
 	idmap              *idmap // nil: idmapped mounts are not allowed
+	batches            *batchFiles
 	hold               unmountHold
 	squash             bool // see squashing
 }
@@ -37,6 +38,7 @@ type fileSystem struct {
 func newFileSystem(c *client.Client, o options, log zerolog.Logger) *fileSystem {
 	fs := &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root()), squash: c.SquashesRoot()}
 	fs.unlocker = fs
+	fs.batches = newBatchFiles(fs, o.batch)
 	c.ForceLazyIO(o.lazyIO)
 	if o.innerRoot && canCloneMounts() {
 		fs.places.top = innerRootNode
@@ -81,7 +83,7 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 		return fs.own.lookup(w, place{h.NodeId, name}, out)
 	}
 	k := fs.caller(h)
-	if fs.retriedLookup(h, name, out) {
+	if fs.batches.lookup(k.Ino, name, out) || fs.retriedLookup(h, name, out) {
 		return fuse.OK
 	}
 	e, err := fs.c.Lookup(&k, fs.ino(h.NodeId), name)
@@ -136,7 +138,7 @@ func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *clie
 }
 
 func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
-	if nodeid == innerRootNode || nodeid == backDoorNode {
+	if nodeid == innerRootNode || nodeid == backDoorNode || isBatchNode(nodeid) {
 		return
 	}
 	fs.places.forget(nodeid, nlookup)
@@ -145,6 +147,9 @@ func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 }
 
 func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if isBatchNode(in.NodeId) {
+		return fs.batches.getAttr(out)
+	}
 	if w := fs.own.walkOf(&in.InHeader); w != nil {
 		return fs.own.getAttr(w, in.NodeId, out)
 	}
@@ -175,6 +180,9 @@ func (fs *fileSystem) getattr(k *client.Caller, in *fuse.GetAttrIn) (client.Attr
 }
 
 func (fs *fileSystem) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut) fuse.Status {
+	if isBatchNode(in.NodeId) {
+		return fs.batches.statx(out)
+	}
 	k := fs.caller(&in.InHeader)
 	a, err := fs.c.Getattr(&k, fs.ino(in.NodeId))
 	if err != nil {
@@ -254,6 +262,9 @@ func openFlags(f *client.File) uint32 {
 }
 
 func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	if isBatchNode(in.NodeId) {
+		return fs.batches.open(in, out)
+	}
 	if st := fs.beforeOpen(in); !st.Ok() {
 		return st
 	}
@@ -275,6 +286,9 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 const readLockOwner = 1 << 1
 
 func (fs *fileSystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
+	if isBatchNode(in.NodeId) {
+		return fs.batches.readResults(in)
+	}
 	h := fs.fhs.get(in.Fh)
 	if h == nil {
 		return nil, fuse.EBADF

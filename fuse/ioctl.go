@@ -23,8 +23,11 @@ const (
 
 const lazyIOIoctl = 0x9704 // CEPH_IOC_LAZYIO
 
-// Ioctl serves the lock ticket, lazy I/O and the inode flags.
+// Ioctl serves batches, the lock ticket, lazy I/O and the inode flags.
 func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *fuse.IoctlOut, buf []byte) fuse.Status {
+	if isBatchNode(in.NodeId) {
+		return fs.batches.submit(in, arg)
+	}
 	if h := fs.fhs.get(in.Fh); h != nil {
 		switch in.Cmd {
 		case lazyIOIoctl:

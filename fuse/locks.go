@@ -12,6 +12,9 @@ import (
 
 // Flush is sent at each close of a descriptor: the process's POSIX locks on the file go (F14).
 func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
+	if isBatchNode(in.NodeId) { // from a kernel that ignores FOPEN_NOFLUSH
+		return fuse.OK
+	}
 	h := fs.fhs.get(in.Fh)
 	if h == nil {
 		return fuse.EBADF
@@ -28,6 +31,10 @@ func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 }
 
 func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
+	if isBatchNode(in.NodeId) {
+		fs.batches.release(in.Fh)
+		return
+	}
 	h := fs.fhs.remove(in.Fh)
 	if h == nil {
 		return

@@ -27,6 +27,7 @@ type options struct {
 	lazyIO     bool // lazyio
 	innerRoot  bool // cache_root_acl
 	idmap      bool
+	batch      bool
 	labels     []string // SELinux contexts, as given
 }
 
@@ -77,6 +78,8 @@ func parseOptions(list []string) (options, error) {
 				o.noBoost = true
 			case "lazyio":
 				o.lazyIO = true
+			case "batch":
+				o.batch = true
 			case "cache_root_acl":
 				o.innerRoot = true
 			case "idmap", "noidmap":

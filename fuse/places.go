@@ -42,7 +42,7 @@ type shown struct {
 const (
 	rootNode = 1 // FUSE_ROOT_ID
 	inoBits  = 56
-	maxShown = 1<<(64-inoBits) - 1
+	maxShown = 1<<(64-inoBits) - 2 // the last count is batchTag
 )
 
 func newPlaces(root wire.Ino) places {
@@ -53,6 +53,9 @@ func newPlaces(root wire.Ino) places {
 func (t *places) ino(n uint64) wire.Ino {
 	if n == rootNode || n == innerRootNode {
 		return t.root
+	}
+	if isBatchNode(n) {
+		return 0
 	}
 	return wire.Ino(n & (1<<inoBits - 1))
 }

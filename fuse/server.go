@@ -214,7 +214,7 @@ func (s *Server) abortFailed() {
 
 // attach connects the device, the file system and the client.
 func (s *Server) attach(o options) *notifier {
-	s.fs.dev = s.dev
+	s.fs.dev, s.fs.batches.device = s.dev, s.point.dev
 	s.fs.hold.start(s.fs, s.point.dev)
 	if o.idmap && s.dev.protocol.flags&fuse.CAP_ALLOW_IDMAP != 0 {
 		s.fs.idmap = newIdmap(s.fs)

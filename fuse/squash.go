@@ -25,7 +25,7 @@ func (fs *fileSystem) served() fuse.RawFileSystem {
 }
 
 func (s squashing) access(h *fuse.InHeader, node uint64, rights uint32) fuse.Status {
-	if s.own.walkOf(h) != nil {
+	if s.own.walkOf(h) != nil || isBatchNode(node) {
 		return fuse.OK
 	}
 	k := s.callerOf(h)

@@ -19,6 +19,9 @@ func fit(val, dest []byte) (uint32, fuse.Status) {
 }
 
 func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
+	if isBatchNode(h.NodeId) {
+		return 0, fuse.ENODATA
+	}
 	if fs.own.walkOf(h) != nil {
 		return fs.own.getACL(h.NodeId, name, dest)
 	}

@@ -42,7 +42,7 @@ var allowed = map[string][]string{
 	"msgr":     {"wire"},
 	"monc":     {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter": {"clustermap", "msgr", "wire", "monc"},
-	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat"},
+	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat", "fuse/internal/batch"},
 
 	"fsck/internal/extsort": {},
 	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "internal/rankjournal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
@@ -63,6 +63,7 @@ var allowed = map[string][]string{
 	},
 
 	"fuse/guard":          {},
+	"fuse/internal/batch": {"wire"},
 	"fuse/internal/ustat": {},
 	"lockcert":            {},
 	"internal/archtest":   {},

@@ -19,7 +19,7 @@ var clientComponents = []string{
 	"quota recovery",
 	"fileio",
 	"namespace kernelcache snapview",
-	"takeover",
+	"pathread takeover",
 }
 
 func init() {

@@ -129,7 +129,7 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 // must read the objects itself. No revoke waits for read-ahead: it outdates the chunks instead.
 func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool) (data []byte, err error) {
 	in := h.Inode
-	if o.Uncached || in.Use.Opens().Read == 0 || !in.Cap.Issued().Has(caps.FileRd|caps.FileCache) {
+	if o.Uncached || o.NoReadAhead || in.Use.Opens().Read == 0 || !in.Cap.Issued().Has(caps.FileRd|caps.FileCache) {
 		return nil, nil
 	}
 	plan, fetch := f.Ahead.Plan(&in.Ahead, &h.Stream, f.describe(in, r, page)), f.fetcher(in)

@@ -58,7 +58,8 @@ func (n *Namespace) Lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 	return e, err
 }
 
-func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Entry, err error) {
+// Find returns the inode of a name, locked and referenced, without giving the kernel a reference.
+func (n *Namespace) Find(o *op.Op, dir *inode.Inode, name string) (*inode.Inode, error) {
 	dir.AsDir().UsedAt = n.Env.Now()
 	in, found := n.cached(o, dir, name)
 	if !found && n.Walk.Missed(o, dir) {
@@ -69,21 +70,28 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 	} else {
 		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpLookup, Ino: dir.Ino, Name: name, Flags: n.Walk.Flag(dir)})
 		defer cl.Release()
-		in = nil
-		if err != syscall.ENOENT {
-			if err != nil || cl.Target == nil {
-				return e, cmp.Or(err, error(syscall.EIO))
-			}
-			in = cl.Target
+		if err != nil || cl.Target == nil {
+			return nil, cmp.Or(err, error(syscall.EIO))
 		}
+		in = cl.Target
 	}
 	if in == nil {
+		return nil, syscall.ENOENT
+	}
+	in.Ref()
+	return in, nil
+}
+
+func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Entry, err error) {
+	in, err := n.Find(o, dir, name)
+	if err == syscall.ENOENT {
 		if ino, known := dir.Entry(name); known && ino == 0 {
 			n.Kernel.Trust(o, dir, name, nil, &e)
 		}
-		return e, syscall.ENOENT
 	}
-	in.Ref()
+	if err != nil {
+		return e, err
+	}
 	defer in.Unref()
 	dir.AsDir().Timeouts.Rebind(name, in.Ino)
 	if err := n.Permit.Lookup(o, in); err != nil {

@@ -1,8 +1,6 @@
 package op
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/client/internal/readahead"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -22,11 +20,12 @@ type Caller struct {
 	Ino wire.Ino // and its inode
 	Job string   // the caller's Slurm job or pod, if that is known
 
-	Idmapped   Idmapped             // nil: UID and GID are the caller's ids in this file system
-	Progress   *mountstate.Progress // lets a successor process finish the request; may be nil
-	Loan       *readahead.Loan      // if set, the result of a read is valid only until its Return
-	Uncached   bool                 // reads bypass the read cache, as with O_DIRECT
-	SkipBlocks bool                 // those of a sparse file in a snapshot are not counted, which would ask the OSDs
+	Idmapped    Idmapped             // nil: UID and GID are the caller's ids in this file system
+	Progress    *mountstate.Progress // lets a successor process finish the request; may be nil
+	Loan        *readahead.Loan      // if set, the result of a read is valid only until its Return
+	Uncached    bool                 // reads bypass the read cache, as with O_DIRECT
+	NoReadAhead bool                 // reads bypass the read cache, but use the disk cache
+	SkipBlocks  bool                 // those of a sparse file in a snapshot are not counted, which would ask the OSDs
 
 	squashed         bool
 	hostUID, hostGID uint32 // before Squash
@@ -52,9 +51,8 @@ func (o *Op) Creds() perm.Creds {
 	switch {
 	case o.squashed:
 		host := perm.OfThread(o.PID, o.hostUID, o.hostGID)
-		return perm.Creds{UID: o.UID, GID: o.GID,
-			Groups: slices.DeleteFunc(host.Groups, func(gid uint32) bool { return gid == 0 }),
-			Exact:  host.Exact || host.UID == 0 || host.GID == 0} // root is never left to the kernel's check
+		return perm.Creds{UID: o.UID, GID: o.GID, Groups: host.Squashed().Groups,
+			Exact: host.Exact || host.UID == 0 || host.GID == 0} // root is never left to the kernel's check
 	case o.Idmapped != nil:
 		return perm.OnHost(o.PID)
 	case !o.Thread:

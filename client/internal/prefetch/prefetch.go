@@ -134,6 +134,13 @@ func (w *Walker) Opened(o *op.Op, in *inode.Inode, asked bool) {
 	}
 }
 
+// OpenedInBatch is Opened for a program that says what it needs, so that no data is guessed.
+func (w *Walker) OpenedInBatch(o *op.Op, in *inode.Inode) {
+	if w.opens.add(w.inodes.Env.Now()) {
+		w.inodes.Visit(o, in.Location().Parent, w.Dormant.Reading)
+	}
+}
+
 // calm reports whether dir can be listed without disturbing another client.
 func (w *Walker) calm(dir *inode.Inode) bool {
 	unshared := dir.IsDir() && dir.Knows(wire.MaskFile) && dir.HasFs() && !dir.HasParts()

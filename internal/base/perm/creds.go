@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Creds are the credentials with which a thread uses files.
@@ -119,6 +121,12 @@ func numbers(text string) (list []uint32) {
 
 func mapped(ranges []idRange, id uint32) bool {
 	return slices.ContainsFunc(ranges, func(r idRange) bool { return id >= r.first && id-r.first < r.count })
+}
+
+// Squashed returns the credentials under a key that squashes root: without its ids and without capabilities.
+func (c Creds) Squashed() Creds {
+	groups := slices.DeleteFunc(slices.Clone(c.Groups), func(gid uint32) bool { return gid == 0 })
+	return Creds{UID: wire.SquashID(c.UID), GID: wire.SquashID(c.GID), Groups: groups, Exact: c.Exact}
 }
 
 // InGroup reports whether gid is the primary or a supplementary group.

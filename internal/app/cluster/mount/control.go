@@ -48,7 +48,9 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 			Data: m.client.Stats(), LocalLocks: m.LocalLocks(), Generation: m.generation, Spec: m.spec,
 		}, nil
 	})
-	reg.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text("mount:"+m.Point, mountMetrics(m.client)) })
+	reg.Register("metrics", func(json.RawMessage) (any, error) {
+		return metrics.Text("mount:"+m.Point, mountMetrics(m.client, m.server))
+	})
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
 	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })

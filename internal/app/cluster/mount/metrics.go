@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/metrics"
 )
 
-func mountMetrics(cl *client.Client) metrics.Source {
+func mountMetrics(cl *client.Client, server *fuse.Server) metrics.Source {
 	return func(k *metrics.Sink) {
 		k.Put("up", 1, "mount")
 		m := cl.Metrics()
@@ -30,6 +30,13 @@ func mountMetrics(cl *client.Client) metrics.Source {
 		k.Count("mount_disk_cache_bytes_total", m.DiskStored, "stored")
 		k.Count("mount_disk_cache_errors_total", m.DiskErrors)
 		k.Count("mount_woken_caps_total", m.Woken)
+		batches := server.BatchStats()
+		k.Count("mount_batch_items_total", batches.Read, "read")
+		k.Count("mount_batch_items_total", batches.Declined, "declined")
+		k.Count("mount_batch_items_total", batches.Failed, "failed")
+		k.Count("mount_batch_bytes_total", batches.Bytes)
+		k.Count("mount_batch_refused_total", batches.Refused)
+		k.Put("mount_batch_memory_bytes", float64(batches.Memory))
 		k.Put("mount_revokes_open", float64(m.Revoking))
 		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
 		k.Count("mount_sessions_total", m.Lives)

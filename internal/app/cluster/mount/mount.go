@@ -116,7 +116,7 @@ func start(ctx context.Context, e *connect.Env, spec *Spec, succession *fuse.Suc
 // announce starts the services beside the mount. It works without them.
 func (m *Mounted) announce() {
 	log := m.env.Log.With().Str("mountpoint", m.Point).Logger()
-	m.env.Metrics.Add("mount:"+m.Point, mountMetrics(m.client))
+	m.env.Metrics.Add("mount:"+m.Point, mountMetrics(m.client, m.server))
 	if m.dev != "" {
 		go m.watchLocalLocks(log)
 	}
