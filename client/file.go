@@ -106,6 +106,13 @@ func (c *Client) ReadInto(k *Caller, f *File, buf []byte, off uint64) (int, erro
 	return copy(buf, data), err
 }
 
+// OnDisk tells how much of n bytes at off the disk cache has. Without a disk cache it returns ENODATA.
+func (c *Client) OnDisk(k *Caller, f *File, off uint64, n int) (DiskShare, error) {
+	o := c.on(k, f)
+	defer o.End()
+	return reading(c, o, f, func() (DiskShare, error) { return c.files.OnDisk(o, f.h, extent.At(off, n)) })
+}
+
 // Write writes data at off, or at the true end: under Fb into the buffer, else to every in-sync
 // replica before it returns. What it changes of size and mtime is dirty until flushed.
 func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {

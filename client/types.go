@@ -64,6 +64,7 @@ type (
 	Attr       = inode.Attr
 	Entry      = inode.Entry
 	WriteFlags = fileio.WriteFlags
+	DiskShare  = fileio.DiskShare
 	Removal    = namespace.Removal
 	Loss       = loss.Loss
 	LossReport = loss.Report

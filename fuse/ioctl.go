@@ -2,11 +2,13 @@ package fuse
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/cachequery"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -23,7 +25,7 @@ const (
 
 const lazyIOIoctl = 0x9704 // CEPH_IOC_LAZYIO
 
-// Ioctl serves batches, the lock ticket, lazy I/O and the inode flags.
+// Ioctl serves batches, the lock ticket, lazy I/O, the inode flags and queries of the disk cache.
 func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *fuse.IoctlOut, buf []byte) fuse.Status {
 	if isBatchNode(in.NodeId) {
 		return fs.batches.submit(in, arg)
@@ -32,6 +34,8 @@ func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *
 		switch in.Cmd {
 		case lazyIOIoctl:
 			return status(fs.c.LazyIO(h.f))
+		case cachequery.Ioctl:
+			return fs.queryCache(h, in, arg, buf)
 		case ticketIoctl:
 			return fs.getTicket(h, in, buf)
 		case unix.FS_IOC_GETFLAGS, getFsxattrIoctl:
@@ -41,6 +45,20 @@ func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *
 		}
 	}
 	return fuse.Status(unix.ENOTTY)
+}
+
+func (fs *fileSystem) queryCache(h *handle, in *fuse.IoctlIn, arg, buf []byte) fuse.Status {
+	var q cachequery.Query
+	if _, err := binary.Decode(arg, binary.NativeEndian, &q); err != nil || q.Offset > math.MaxInt64 || q.Length > cachequery.MaxLength {
+		return fuse.EINVAL
+	}
+	k := fs.caller(&in.InHeader)
+	share, err := fs.c.OnDisk(&k, h.f, q.Offset, int(q.Length))
+	if err == nil {
+		q.Stored, q.Missing = share.Stored, share.Missing
+		_, err = binary.Encode(buf, binary.NativeEndian, q)
+	}
+	return status(err)
 }
 
 // getFlags writes the answer itself, to give it its exact length: kernels before 5.13 may offer

@@ -90,8 +90,8 @@ func TestDiskCacheBelongsToOneKey(t *testing.T) {
 	must(t, writeSynced(own+"/f", data))
 	within(t, 20, "the writer caches its own file", func() bool {
 		sh(t, own, "dd if=f iflag=nocache count=0")
-		c.Must("warmup", own)
-		return cacheBytes(t, c, own, "stored") >= len(data)
+		_, err := c.Run("warmup", own)
+		return err == nil && cacheBytes(t, c, own, "stored") >= len(data)
 	})
 	c.Must("mount", "--takeover", own)
 	sh(t, own, "dd if=f iflag=nocache count=0")
@@ -152,7 +152,10 @@ func TestLongSecondEpochWaitsForNoServer(t *testing.T) {
 		return waits <= files/20 && reads == 0 && woken >= leastWoken
 	}
 	mnt := c.Mount("--conf", key, "-o", "cache_dir="+cache)
-	c.Must("warmup", mnt)
+	within(t, 60, "a complete warmup", func() bool {
+		_, err := c.Run("warmup", mnt)
+		return err == nil
+	})
 	within(t, 60, "an epoch with dormant caps", func() bool { return epoch(mnt, files/4) })
 	within(t, 60, "an epoch on a new mount", func() bool {
 		c.Unmount(mnt)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
+	"strings"
 	"testing"
 	"unsafe"
 
@@ -39,6 +40,47 @@ func TestWarmupFillsThePageCache(t *testing.T) {
 		if out, err := c.Run(append([]string{"warmup"}, args...)...); err == nil {
 			t.Errorf("warmup %v succeeded: %s", args, out)
 		}
+	}
+}
+
+func TestWarmupSaysWhatTheDiskCacheHas(t *testing.T) {
+	c, cache := harness.Up(t), t.TempDir()
+	a := c.Mount()
+	awaitInline(t, c, a)
+	sh(t, a, `mkdir fits large; head -c 9000001 /dev/urandom >fits/f; head -c 5000 /dev/urandom >fits/g; echo inline >fits/h
+		head -c 48M /dev/urandom >large/f; mkdir fits/.snap/s`)
+	c.Unmount(a)
+	mnt := c.Mount("-o", "cache_dir="+cache+",cache_size=32MiB")
+	warm := func(mnt, dir string) (warmup.Disk, error) {
+		t.Helper()
+		out, err := c.Run("warmup", "--json", mnt+"/"+dir)
+		var got struct {
+			Disk warmup.Disk `json:"disk_cache"`
+		}
+		must(t, json.NewDecoder(strings.NewReader(out[max(0, strings.IndexByte(out, '{')):])).Decode(&got))
+		return got.Disk, err
+	}
+	wantWhole := func(dir, when string) {
+		t.Helper()
+		within(t, 60, "a complete warmup "+when, func() bool {
+			got, err := warm(mnt, dir)
+			if (err == nil) != (got.Missing == 0) {
+				t.Fatalf("%s: %+v, %v", when, got, err)
+			}
+			return got == warmup.Disk{Stored: 9005001, Inline: 7}
+		})
+	}
+	wantWhole("fits", "at first")
+	sh(t, cache, "rm -r capstan-*")
+	wantWhole("fits", "of files that are in the page cache")
+	wantWhole("fits/.snap/s", "of a snapshot")
+
+	got, err := warm(mnt, "large")
+	if err == nil || got.Stored > 32<<20 || got.Stored+got.Missing != 48<<20 {
+		t.Errorf("more than fits: %+v, %v", got, err)
+	}
+	if got, err := warm(c.Mount("-o", "cache_dir=/dev/null/cache"), "fits"); err == nil || got.Stored > 0 {
+		t.Errorf("a cache without a disk: %+v, %v", got, err)
 	}
 }
 

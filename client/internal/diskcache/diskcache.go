@@ -103,6 +103,25 @@ func (c *Cache) Read(obj *Object, r extent.Range) ([]byte, error) {
 	return out, nil
 }
 
+// Stored returns how many bytes of a range of an object are on the disk. It does not read them, so a
+// damaged entry may count. What a failing disk does not confirm does not count.
+func (c *Cache) Stored(obj *Object, r extent.Range) (bytes uint64) {
+	for start := r.Off / blockBytes * blockBytes; start < r.End && !c.noReads.active(); start += blockBytes {
+		var found bool
+		name, size := newKey(c.secret, obj, start).name, sealedSize(min(blockBytes, obj.Size-start))
+		err := c.call(func() (err error) {
+			found, err = c.store.has(name, size)
+			return err
+		})
+		if err != nil {
+			c.warn(err)
+		} else if found {
+			bytes += min(r.End, start+blockBytes) - max(r.Off, start)
+		}
+	}
+	return bytes
+}
+
 // readBlock fills to from the block that begins at start.
 func (c *Cache) readBlock(obj *Object, start, off uint64, to []byte) error {
 	key := newKey(c.secret, obj, start)

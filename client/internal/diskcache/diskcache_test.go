@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/wire"
@@ -169,5 +170,61 @@ func TestAFailingDiskIsLeftAloneForAWhile(t *testing.T) {
 				t.Errorf("fault %d: the disk is not used again", i)
 			}
 		}
+	})
+}
+
+func TestSmallEntriesLeaveInodesToOthers(t *testing.T) {
+	const inodes = 200
+	dir, others := t.TempDir(), 0
+	free := func() int {
+		used := 0
+		check(t, filepath.WalkDir(dir, func(_ string, _ fs.DirEntry, err error) error {
+			used++
+			return unless(fs.ErrNotExist, err)
+		}))
+		return max(0, inodes-others-used)
+	}
+	statfs = func(_ int, disk *unix.Statfs_t) error {
+		*disk = unix.Statfs_t{Bsize: diskBlock, Blocks: 1 << 20, Bavail: 1 << 20, Files: inodes, Ffree: uint64(free())}
+		return nil
+	}
+	defer func() { statfs = unix.Fstatfs }()
+	synctest.Test(t, func(t *testing.T) {
+		c := &Cache{log: zerolog.Nop(), calls: make(chan struct{}, maxCalls)}
+		c.store = newStore(dir, 0, c.warn)
+		check(t, c.store.create())
+		check(t, c.store.with(func(root *os.Root) error { return withLedger(root, (*ledger).sum) }))
+		for i := range 110 {
+			newSource(wire.Ino(i), 2000).read(t, c, 0, 1)
+		}
+		if free() < inodes/10 || free() > inodes/4 || c.Stats() != (Stats{Missed: 110, Stored: 110 * 2000}) {
+			t.Errorf("%d of %d inodes are free: %+v", free(), inodes, c.Stats())
+		}
+		others = inodes
+		newSource(200, 2000).read(t, c, 0, 1)
+		newSource(201, 2000).read(t, c, 0, 1)
+		if others = 0; free() < inodes-3 || c.Stats().Errors != 1 {
+			t.Errorf("when others need all inodes, it keeps %d: %+v", inodes-free(), c.Stats())
+		}
+	})
+}
+
+func TestStoredCountsWholeEntriesOfOneVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := open(t.TempDir(), 0, ""), newSource(1, 2*blockBytes+5000)
+		want := func(off, bytes uint64) {
+			t.Helper()
+			if got := c.Stored(&s.Object, extent.Between(off, s.Size)); got != bytes {
+				t.Errorf("%d bytes from %d on, want %d", got, off, bytes)
+			}
+		}
+		want(0, 0)
+		s.read(t, c, 0, 1)
+		s.read(t, c, s.Size-1, s.Size)
+		want(7, blockBytes-7+5000)
+		check(t, os.Truncate(filepath.Join(c.store.path, pathOf(newKey(nil, &s.Object, 0).name)), blockBytes))
+		want(0, 5000)
+		s.Version++
+		want(0, 0)
 	})
 }

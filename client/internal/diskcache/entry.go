@@ -59,6 +59,9 @@ func (k entryKey) seal(data []byte, size int) []byte {
 	return out
 }
 
+// sealedSize returns that of the entry for n bytes of data.
+func sealedSize(n uint64) int64 { return int64(n + (n+segmentBytes-1)/segmentBytes*overhead) }
+
 // sealedRange returns the part of an entry that has n bytes of data at off.
 func sealedRange(off uint64, n int) (from int64, length int) {
 	first, last := off/segmentBytes, (off+uint64(n)-1)/segmentBytes

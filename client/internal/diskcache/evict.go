@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"slices"
 	"syscall"
@@ -12,24 +13,51 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxReserve bounds the tenth of the disk that is left to others.
-const maxReserve = 16 << 30
+const (
+	// These bound the tenth of the disk's space and of its inodes that is left to others.
+	maxReserve      = 16 << 30
+	maxInodeReserve = 1 << 20
+	// entryInodes is what a write may need: the file and its bucket.
+	entryInodes = 2
+)
 
 // level is how full a store is.
 type level struct {
 	used, limit int64
 	counted     bool
+	// spareInodes are free beyond the reserve. The disk counts them, so the ledger need not.
+	spareInodes, inodeReserve int64
 }
 
 // high leaves room for the writes that come during eviction.
-func (v level) high() bool { return v.used > v.limit-v.limit/16 }
+func (v level) high() bool {
+	fewInodes := v.spareInodes < v.inodeReserve/4+entryInodes
+	return v.used > v.limit-v.limit/16 || fewInodes && v.used > 0
+}
+
+// fits reports whether a further entry that takes so much space stays within the limits.
+func (v level) fits(space int64) bool { return v.used+space <= v.limit && v.spareInodes >= entryInodes }
+
+// hopeless reports whether eviction would not make room for it.
+func (v level) hopeless(space int64) bool {
+	mostInodes := v.used / diskBlock // that the store can have
+	return v.counted && (v.limit < 16*space || mostInodes < entryInodes-v.spareInodes)
+}
+
+// statfs is replaced by tests.
+var statfs = unix.Fstatfs
 
 func (s *store) level(l *ledger) (v level) {
 	var disk unix.Statfs_t
-	l.err = cmp.Or(l.err, unix.Fstatfs(int(l.file.Fd()), &disk))
+	l.err = cmp.Or(l.err, statfs(int(l.file.Fd()), &disk))
 	free := int64(disk.Bavail)*disk.Bsize - min(int64(disk.Blocks)*disk.Bsize/10, maxReserve)
 	v.used, v.counted = l.total()
 	v.limit = max(0, min(s.size, v.used+free))
+	v.inodeReserve = int64(min(disk.Files/10, maxInodeReserve))
+	v.spareInodes = int64(min(disk.Ffree, math.MaxInt32)) - v.inodeReserve
+	if disk.Files == 0 { // it has no limit, like Btrfs
+		v.spareInodes = math.MaxInt32
+	}
 	return v
 }
 
@@ -38,17 +66,19 @@ func (s *store) reserve(root *os.Root, bucket int, space int64) error {
 	var v level
 	err := withLedger(root, func(l *ledger) {
 		v = s.level(l)
-		if v.used += space; v.used <= v.limit {
+		if v.fits(space) {
 			l.add(bucket, space)
 		}
 	})
-	if err == nil && (v.high() || !v.counted) {
+	after := v
+	after.used += space
+	if err == nil && (after.high() || !v.counted) {
 		s.tidy()
 	}
 	switch {
-	case err != nil || v.used <= v.limit:
+	case err != nil || v.fits(space):
 		return err
-	case v.counted && v.limit < 16*space: // eviction would not make room
+	case v.hopeless(space):
 		return fmt.Errorf("%s: %w", s.path, syscall.ENOSPC)
 	}
 	return errFull

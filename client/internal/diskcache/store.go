@@ -95,6 +95,16 @@ func (s *store) read(name string, off int64, n int) (data []byte, err error) {
 	return data, err
 }
 
+// has reports whether an entry exists with the right size. That does not count as a use.
+func (s *store) has(name string, size int64) (found bool, err error) {
+	err = s.with(func(root *os.Root) error {
+		info, err := root.Lstat(pathOf(name))
+		found = err == nil && info.Size() == size
+		return err
+	})
+	return found, unless(fs.ErrNotExist, err)
+}
+
 // write adds or replaces an entry. It does not sync: what a crash tears fails its checksum.
 func (s *store) write(name string, data []byte) error {
 	bucket, err := strconv.ParseUint(name[:bucketDigits], 16, 16)

@@ -26,6 +26,34 @@ func (f *Files) lacksVersion(in *inode.Inode, m Mode) bool {
 	return !written && hasObjects && in.At.Speaks(wire.Level3)
 }
 
+// DiskShare divides bytes of a file by whether a read would find them in the disk cache.
+type DiskShare struct{ Stored, Missing uint64 }
+
+// OnDisk looks at a range of a file. An inline file has no bytes that belong there.
+func (f *Files) OnDisk(o *op.Op, h *inode.Handle, r extent.Range) (share DiskShare, _ error) {
+	in := h.Inode
+	if f.Disk == nil {
+		return share, syscall.ENODATA
+	} else if err := usable(h); err != nil {
+		return share, err
+	}
+	layout, version, size := in.Layout, in.ContentVersion(), in.Attr.Size
+	r = extent.Between(min(r.Off, size), min(r.End, size))
+	switch {
+	case in.Inline.Active():
+		return share, nil
+	case version != 0:
+		o.Unlocked(func() {
+			for s := range objio.Spans(layout, r) {
+				obj := &diskcache.Object{Ino: in.Ino, Version: version, Index: s.Index, Size: layout.Below(s.Index, size)}
+				share.Stored += f.Disk.Stored(obj, s.Range)
+			}
+		})
+	}
+	share.Missing = r.Len() - share.Stored
+	return share, nil
+}
+
 // objectReader begins to read a range of a file's object. It runs without locks.
 type objectReader func(index uint64, r extent.Range, done objio.Done)
 
