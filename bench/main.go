@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/bench/internal/clients"
+	"github.com/capstan-fs/capstan/bench/internal/dataset"
 	"github.com/capstan-fs/capstan/bench/internal/delaylink"
 	"github.com/capstan-fs/capstan/bench/internal/erasure"
 	"github.com/capstan-fs/capstan/bench/internal/figures"
@@ -38,6 +39,7 @@ var commands = []command{
 	{"figures", "what the manual publishes; rewrites its tables and chart", figures.Run},
 	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
 	{"latency", "everyday programs and streams, with a delay between clients and servers", latency.Compare},
+	{"dataset", "a training job's shuffled reads, in batches and with open and read", dataset.Compare},
 	{"warm", "warm stat, open and read, beside go-fuse's loopback", mounts.Warm},
 	{"mountmem", "the memory of idle mounts", mounts.Memory},
 	{"snapshots", "what snapshots, diffs and clones cost, and rm -r beside CephFS", snapshots.Run},

@@ -11,7 +11,7 @@ up() {
 	remount
 }
 
-mount_client() { start "${1##*/}" "$BINARY" mount -f --conf "$dir/cluster/capstan.conf" "$1"; }
+mount_client() { start "${1##*/}" "$BINARY" mount -f --conf "$dir/cluster/capstan.conf" ${CAPSTAN_MOUNT_OPTS:+-o "$CAPSTAN_MOUNT_OPTS"} "$1"; }
 
 clean_up() { [ ! -e "$dir/cluster/capstan.conf" ] || "$BINARY" dev down --dir "$dir/cluster"; }
 

@@ -1,0 +1,107 @@
+"""A dataset for PyTorch's DataLoader, which needs no import of PyTorch."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Callable, Generic, TypeVar, overload
+
+from ._items import Item, StrPath, to_path
+from ._read import read_many
+
+Sample = TypeVar("Sample", covariant=True)
+Value = TypeVar("Value")
+Label = TypeVar("Label")
+
+
+class Dataset(Generic[Sample]):
+    """A map-style dataset that reads each batch of a DataLoader with one ``read_many``.
+
+    ``items`` are as for ``read_many``. Without them, the dataset has all files below ``root`` in
+    sorted order. A sample is ``transform(data)``, or the data itself. With ``label``, it is the
+    pair of that and ``label(path)``, where the path is relative to ``root``.
+    """
+
+    @overload
+    def __init__(
+        self: Dataset[bytes], root: StrPath, items: Sequence[Item] | None = ...
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self: Dataset[Value],
+        root: StrPath,
+        items: Sequence[Item] | None = ...,
+        *,
+        transform: Callable[[bytes], Value],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self: Dataset[tuple[bytes, Label]],
+        root: StrPath,
+        items: Sequence[Item] | None = ...,
+        *,
+        label: Callable[[str], Label],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self: Dataset[tuple[Value, Label]],
+        root: StrPath,
+        items: Sequence[Item] | None = ...,
+        *,
+        transform: Callable[[bytes], Value],
+        label: Callable[[str], Label],
+    ) -> None: ...
+
+    def __init__(
+        self,
+        root: StrPath,
+        items: Sequence[Item] | None = None,
+        *,
+        transform: Callable[[bytes], Any] | None = None,
+        label: Callable[[str], Any] | None = None,
+    ) -> None:
+        if isinstance(items, (str, bytes)):
+            raise TypeError(f"items is the single path {items!r}: put it in a list")
+        # Not abspath, which would remove a ".." that follows a symbolic link.
+        self.root = os.path.join(os.getcwd(), to_path(root))
+        self.items: Sequence[Item] = sorted(_files(self.root, "")) if items is None else items
+        self.transform = transform
+        self.label = label
+
+    def __len__(self) -> int:
+        return len(self.items)
+
+    def __getitem__(self, index: int) -> Sample:
+        return self._read([index])[0]
+
+    def __getitems__(self, indices: Iterable[int]) -> list[Sample]:
+        """Return the samples of a batch. DataLoader calls this from PyTorch 1.13 on."""
+        if type(self).__getitem__ is not Dataset.__getitem__:
+            return [self[index] for index in indices]  # a subclass has changed the samples
+        return self._read(indices)
+
+    def _read(self, indices: Iterable[int]) -> list[Sample]:
+        items = [self.items[index] for index in indices]
+        samples: list[Any] = read_many(self.root, items)
+        if self.transform is not None:
+            samples = [self.transform(data) for data in samples]
+        if self.label is not None:
+            paths = (to_path(item[0] if isinstance(item, (tuple, list)) else item) for item in items)
+            samples = [(sample, self.label(path)) for sample, path in zip(samples, paths)]
+        return samples
+
+
+def _files(root: str, prefix: str) -> Iterator[str]:
+    """Yield relative paths. Unlike os.walk, this raises what it cannot list."""
+    with os.scandir(os.path.join(root, prefix)) as listing:
+        entries = list(listing)
+    for entry in entries:
+        if entry.is_dir():
+            yield from _files(root, prefix + entry.name + "/")
+        elif entry.is_file():
+            yield prefix + entry.name
+        elif entry.is_symlink():
+            entry.stat()  # raises for a broken link, whose sample would be missing

@@ -1,0 +1,72 @@
+"""read_many, which combines batches and plain reads."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from typing import Literal, overload
+
+from ._batch import DECLINED, read_batch
+from ._items import Item, StrPath, to_path, to_range
+from ._plain import read_plain
+
+
+@overload
+def read_many(
+    root: StrPath,
+    items: Iterable[Item],
+    *,
+    errors: Literal["raise"] = ...,
+    threads: int = ...,
+) -> list[bytes]: ...
+
+
+@overload
+def read_many(
+    root: StrPath,
+    items: Iterable[Item],
+    *,
+    errors: Literal["return"],
+    threads: int = ...,
+) -> list[bytes | OSError]: ...
+
+
+def read_many(
+    root: StrPath,
+    items: Iterable[Item],
+    *,
+    errors: Literal["raise", "return"] = "raise",
+    threads: int = 32,
+) -> list[bytes] | list[bytes | OSError]:
+    """Return the contents of files, in the order of ``items``.
+
+    An item is a path relative to ``root``, or ``(path, offset, length)``. A range that passes the
+    end of its file is cut there. Paths may lead out of ``root``, as with ``os.path.join``.
+
+    The OSError of the first item that failed is raised. With ``errors="return"``, each error takes
+    the place of its item's data instead. Up to ``threads`` threads read what cannot be batched.
+    """
+    if isinstance(items, (str, bytes)):
+        raise TypeError(f"items is the single path {items!r}: put it in a list")
+    if errors not in ("raise", "return"):
+        raise ValueError(f'errors is {errors!r}: want "raise" or "return"')
+    if threads < 1:
+        raise ValueError(f"threads is {threads}: want at least 1")
+    directory = to_path(root)
+    ranges = [to_range(item) for item in items]
+    answers = read_batch(directory, ranges)
+    declined = [r for r, a in zip(ranges, answers) if isinstance(a, int) and a == DECLINED]
+    plain = iter(read_plain(directory, declined, threads))
+    results: list[bytes | OSError] = []
+    for (path, _, _), answer in zip(ranges, answers):
+        if isinstance(answer, bytes):
+            results.append(answer)
+            continue
+        if answer == DECLINED:
+            result = next(plain)
+        else:
+            result = OSError(answer, os.strerror(answer), os.path.join(directory, path))
+        if errors == "raise" and isinstance(result, OSError):
+            raise result
+        results.append(result)
+    return results
