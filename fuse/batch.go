@@ -3,6 +3,7 @@ package fuse
 import (
 	"errors"
 	"fmt"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -162,31 +163,33 @@ type submission struct {
 }
 
 // read is a batch.Source.
-func (s *submission) read(it batchio.Item, reserve func(int) bool) batchio.Result {
-	b, postponed := s.files, false
-	data, err := b.fs.c.ReadPath(&s.k, &client.PathRead{Dir: s.k.Ino, Names: s.caller.Names(it.Path), Offset: it.Offset,
+func (s *submission) read(it batchio.Item, reserve func(int) bool) batch.Result {
+	b, k, postponed := s.files, s.k, false
+	k.Loan = &client.Loan{}
+	data, err := b.fs.c.ReadPath(&k, &client.PathRead{Dir: s.k.Ino, Names: s.caller.Names(it.Path), Offset: it.Offset,
 		Length: it.Length, Creds: &s.caller.Creds, Atime: s.mount.keepsAtime(), StrictAtime: s.mount.strictatime,
 		Reserve: func(n uint64) bool {
 			if n > batchio.MaxResultBytes {
 				return false
 			}
-			postponed = !reserve(int(n))
+			postponed = !reserve(1 << bits.Len64(max(n, 1)-1)) // buffers come in powers of two
 			return !postponed
 		}})
 	errno := syscall.Errno(status(err))
 	isFinal := !errors.Is(err, client.ErrDeclined) && (errno == unix.ENOENT || errno == unix.EIO)
+	result := batchio.Result{Errno: batchio.Declined}
 	switch {
 	case err == nil:
 		b.read.Add(1)
 		b.bytes.Add(uint64(len(data)))
-		return batchio.Result{Data: data}
+		result = batchio.Result{Data: data}
 	case isFinal:
 		b.failed.Add(1)
-		return batchio.Result{Errno: errno}
+		result.Errno = errno
 	case !postponed:
 		b.declined.Add(1)
 	}
-	return batchio.Result{Errno: batchio.Declined}
+	return batch.Result{Result: result, Release: k.Loan.Return}
 }
 
 func (b *batchFiles) readResults(in *fuse.ReadIn) (fuse.ReadResult, fuse.Status) {

@@ -554,9 +554,13 @@ func (o *Objecter) answered(l *line, f *msgr.Frame) {
 	}
 	res := Result{Errno: r.Errno, Ops: r.Ops, Version: r.Version, LowSpace: r.LowSpace}
 	if len(f.Data) > 0 {
-		if err := wire.CutResultData(res.Ops, f.Retain()); err != nil {
+		data := f.Retain()
+		if err := wire.CutResultData(res.Ops, data); err != nil {
 			q.done(Result{}, err)
 			return
+		}
+		if len(res.Ops) == 1 { // msgr.Recycle knows a buffer by its capacity
+			res.Ops[0].Data = data[:len(res.Ops[0].Data)]
 		}
 	}
 	q.done(res, nil)

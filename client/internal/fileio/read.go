@@ -238,6 +238,9 @@ func (f *Files) readObjects(o *op.Op, in *inode.Inode, r extent.Range) (data []b
 		buffered = append(buffered, newer...)
 	}
 	if len(buffered) == 0 && len(parts) == 1 && uint64(len(parts[0].Data)) == r.Len() {
+		if o.Loan != nil && f.Store.Metered {
+			o.Loan.Adopt(parts[0].Data)
+		}
 		return parts[0].Data, r.End, nil
 	}
 	data, parts = make([]byte, r.Len()), append(parts, buffered...)

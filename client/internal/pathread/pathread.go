@@ -52,6 +52,7 @@ func (r *Reader) Read(o *op.Op, q *Request) ([]byte, error) {
 	case snapio.InSnapshot(q.Dir):
 		return r.readSnapshot(o, q)
 	}
+	r.Names.Walk.WillRead()
 	in, err := r.resolve(o, q)
 	if err != nil {
 		return nil, err

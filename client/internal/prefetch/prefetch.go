@@ -134,11 +134,12 @@ func (w *Walker) Opened(o *op.Op, in *inode.Inode, asked bool) {
 	}
 }
 
+// WillRead precedes the lookups for an item of a batch, so that they bring the caps for reading.
+func (w *Walker) WillRead() { w.opens.add(w.inodes.Env.Now()) }
+
 // OpenedInBatch is Opened for a program that says what it needs, so that no data is guessed.
 func (w *Walker) OpenedInBatch(o *op.Op, in *inode.Inode) {
-	if w.opens.add(w.inodes.Env.Now()) {
-		w.inodes.Visit(o, in.Location().Parent, w.Dormant.Reading)
-	}
+	w.inodes.Visit(o, in.Location().Parent, w.Dormant.Reading)
 }
 
 // calm reports whether dir can be listed without disturbing another client.

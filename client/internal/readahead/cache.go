@@ -168,6 +168,9 @@ type Loan struct {
 	joined []byte
 }
 
+// Adopt makes Return recycle a buffer that came from msgr.Buffer.
+func (l *Loan) Adopt(buffer []byte) { l.joined = buffer }
+
 // Return ends the loan, which can then serve another read.
 func (l *Loan) Return() {
 	if l.chunk != nil {

@@ -1,6 +1,6 @@
 // Package batch serves the open batch files of a mount; see docs/internals/batch.md.
 //
-//	ioctl ── caller.go ──▶ Queue.Submit ──▶ up to 64 workers ──▶ results, in order ──▶ Queue.Read
+//	ioctl ── caller.go ──▶ Queue.Submit ──▶ up to 128 workers ──▶ results, in order ──▶ Queue.Read
 //
 // A worker never waits for memory or for the program. If a result does not fit, the worker puts its item
 // back and ends. So a program that stops reading keeps only bytes, which the Budget limits (BR3).
@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	maxWorkers = 64
+	maxWorkers = 128
 	// queueBytes limits the results of one queue that no read needs yet.
 	queueBytes = 16 << 20
 	// entryBytes is the memory of a queued item, without its path.
@@ -25,7 +25,19 @@ const (
 )
 
 // Source reads an item. It calls reserve before it fetches n bytes, and gives up if that reports false.
-type Source func(it batchio.Item, reserve func(n int) bool) batchio.Result
+type Source func(it batchio.Item, reserve func(n int) bool) Result
+
+// Result is that of a Source.
+type Result struct {
+	batchio.Result
+	Release func() // called when Data is not needed any more; may be nil
+}
+
+func (r Result) release() {
+	if r.Release != nil {
+		r.Release()
+	}
+}
 
 type state uint8
 
@@ -43,7 +55,7 @@ type entry struct {
 	state  state
 	room   int // reserved for its data
 	need   int // what it asked for in vain; 0: nothing
-	result batchio.Result
+	result Result
 }
 
 func (e *entry) ownBytes() int { return entryBytes + len(e.Path) }
@@ -157,7 +169,17 @@ func (q *Queue) firstWaiting() *entry {
 	return nil
 }
 
+// growStack makes a new goroutine's stack grow once, while it is shallow. Growing it step by step inside
+// the client would cost more than a cached item.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	return frame[i]
+}
+
 func (q *Queue) work() {
+	growStack(0)
 	var e *entry
 	reserve := func(n int) bool {
 		q.mu.Lock()
@@ -194,22 +216,24 @@ func (q *Queue) claim() *entry {
 		case e != q.entries[0]:
 			return nil
 		}
-		e.state, e.result = done, batchio.Result{Errno: batchio.Declined}
+		e.state, e.result = done, Result{Result: batchio.Result{Errno: batchio.Declined}}
 		q.deliver()
 	}
 }
 
 // settle follows a run of the entry's source.
-func (q *Queue) settle(e *entry, result batchio.Result) {
+func (q *Queue) settle(e *entry, result Result) {
 	switch {
 	case len(q.entries) == 0: // closed
+		result.release()
 		q.free(e)
 	case e.need > 0:
+		result.release()
 		q.shrink(e, 0)
 		e.state = waiting
 		q.next = min(q.next, slices.Index(q.entries, e))
 	default:
-		q.shrink(e, len(result.Data))
+		q.shrink(e, min(e.room, cap(result.Data)))
 		e.state, e.result = done, result
 		q.deliver()
 	}
@@ -266,5 +290,6 @@ func (q *Queue) shrink(e *entry, n int) {
 func (q *Queue) free(e *entry) {
 	q.budget.give(e.uid, e.room+e.ownBytes())
 	q.room -= e.room
-	e.room, e.result = 0, batchio.Result{}
+	e.result.release()
+	e.room, e.result = 0, Result{}
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/batchio"
 )
 
+const smallBytes = 64 << 10
+
 var plenty = make([]byte, batchio.MaxResultBytes+256)
 
 func init() {
@@ -25,13 +27,17 @@ func init() {
 func contents(it batchio.Item) []byte { return plenty[it.Offset : it.Offset+it.Length] }
 
 // slowSource takes a random time, so that items end out of order.
-func slowSource(it batchio.Item, reserve func(int) bool) batchio.Result {
+func slowSource(it batchio.Item, reserve func(int) bool) Result {
 	time.Sleep(rand.N(time.Millisecond))
 	if !reserve(int(it.Length)) {
-		return batchio.Result{Errno: syscall.EDOM} // must never be delivered
+		return Result{Result: batchio.Result{Errno: syscall.EDOM}} // must never be delivered
 	}
 	time.Sleep(rand.N(time.Millisecond))
-	return batchio.Result{Data: contents(it)}
+	data := bytes.Clone(contents(it)[:min(it.Length, smallBytes)])
+	if it.Length > smallBytes { // copies of those would take too much memory
+		return Result{Result: batchio.Result{Data: contents(it)}}
+	}
+	return Result{batchio.Result{Data: data}, func() { clear(data) }}
 }
 
 func itemsOf(n int, size func() uint64) (items []batchio.Item) {
@@ -102,9 +108,9 @@ func TestResultsComeInOrderWhateverTheirSizes(t *testing.T) {
 func TestItemsWaitTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		items, began := itemsOf(4*maxWorkers, func() uint64 { return 0 }), time.Now()
-		drain(t, submit(t, &Budget{}, 1, items, func(batchio.Item, func(int) bool) batchio.Result {
+		drain(t, submit(t, &Budget{}, 1, items, func(batchio.Item, func(int) bool) Result {
 			time.Sleep(time.Second)
-			return batchio.Result{}
+			return Result{}
 		}), items)
 		if took := time.Since(began); took != 4*time.Second {
 			t.Errorf("they took %v", took)
@@ -158,11 +164,11 @@ func TestCloseEndsTheWork(t *testing.T) {
 		var budget Budget
 		var begun atomic.Int32
 		q := NewQueue(&budget)
-		hung := func(_ batchio.Item, reserve func(int) bool) batchio.Result {
+		hung := func(_ batchio.Item, reserve func(int) bool) Result {
 			begun.Add(1)
 			<-q.Closed()
 			reserve(1 << 20)
-			return batchio.Result{}
+			return Result{}
 		}
 		if err := q.Submit(1, itemsOf(batchio.MaxQueued, largest), hung); err != nil {
 			t.Fatal(err)
