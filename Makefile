@@ -58,6 +58,13 @@ gateway-test: build ## NFS, SMB and CTDB on mounts, with Linux's own clients; in
 gateway-test-short: build ## all of it but the loss of a CTDB node
 	.ci/gateway-test -test.short
 
+.PHONY: python-check python-test
+python-check: ## ruff and mypy on the Python package; installs them
+	.ci/python-check
+
+python-test: cluster-binaries ## the Python package, installed with pip, with PyTorch and fsspec; installs those
+	.ci/python-test
+
 .NOTPARALLEL:
 .PHONY: test test-ci test-all tests times unit race fuzz integration real moved sim-short
 test: cluster-binaries ## the tests that show that the product works, through real mounts

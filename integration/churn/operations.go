@@ -49,6 +49,7 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"check", 5, rootOnly, oneHome, check},
 	{"remove-tree", 3, rootOnly, oneHome, removeTree},
 	{"migrate", 1, rootOnly, oneHome, migrate},
+	{"batch", 6, anybody, oneHome, batchRead},
 	{"mapping", 4, ownerOnly, oneHome, storeToMapping},
 	{"busy-mapping", 2, ownerOnly, oneHome, busyMapping},
 

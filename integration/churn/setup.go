@@ -41,8 +41,8 @@ func newWorld(t *testing.T) *world {
 		Settings: settings, Founding: fewPGs, Limit: time.Hour})
 	c.Admin.Must("capstan pool set data ec 2+1")
 	c.Admin.Must("capstan pool create " + thinPool + " size=2 pg_num=8 && capstan fs add-data-pool " + thinPool)
-	c.AddClient("capstan", "-o allow_other")
-	c.AddClient("capstan", "-o allow_other,restart,cache_dir=$PWD/cache,cache_size=64MiB")
+	c.AddClient("capstan", "-o allow_other,batch")
+	c.AddClient("capstan", "-o allow_other,batch,restart,cache_dir=$PWD/cache,cache_size=64MiB")
 	c.AddClient(previous, "-o allow_other,restart")
 
 	local := leash.Dir(t, "churn")

@@ -107,6 +107,9 @@ func (r *Reader) readLive(o *op.Op, q *Request, in *inode.Inode) ([]byte, error)
 	if first {
 		r.Names.Walk.OpenedInBatch(o, in)
 	}
+	if err := r.Names.Requests.Refresh(o, in, wire.MaskFile); err != nil {
+		return nil, err
+	}
 	if in.Mapping != nil { // the kernel may have dirty pages
 		return nil, ErrDeclined
 	}

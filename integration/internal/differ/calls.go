@@ -57,6 +57,8 @@ var calls = map[string]func(*call) error{
 	"write":        func(c *call) error { return c.wrote(unix.Write(c.fd(), c.data())) },
 	"pwrite":       func(c *call) error { return c.wrote(unix.Pwrite(c.fd(), c.data(), c.Off)) },
 	"pread":        (*call).pread,
+	"batch":        (*call).batch,
+	"reads":        (*call).reads,
 	"contents":     (*call).contents,
 	"seek-end":     func(c *call) error { return c.seek(io.SeekEnd) },
 	"locked-write": (*call).lockedWrite,

@@ -24,6 +24,8 @@ var targets = map[string][]string{
 	"kernel-test-short": {".ci/kernel-test", ".ci/vm", ".ci/vm-init"},
 	"kube-test":         {"integration/kube", ".ci/kube-test", ".ci/kube-cluster"},
 	"package-test":      {"integration/package_test.go", ".ci/systemd-test", ".ci/systemd-guest"},
+	"python-check":      {"python", ".ci/python-check"},
+	"python-test":       {"python", "integration/python_test.go", ".ci/python-test"},
 	"scale-short":       {"integration/scale"},
 }
 

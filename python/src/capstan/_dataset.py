@@ -10,8 +10,6 @@ from ._items import Item, StrPath, to_path
 from ._read import read_many
 
 Sample = TypeVar("Sample", covariant=True)
-Value = TypeVar("Value")
-Label = TypeVar("Label")
 
 
 class Dataset(Generic[Sample]):
@@ -29,30 +27,21 @@ class Dataset(Generic[Sample]):
 
     @overload
     def __init__(
-        self: Dataset[Value],
+        self,
         root: StrPath,
         items: Sequence[Item] | None = ...,
         *,
-        transform: Callable[[bytes], Value],
+        transform: Callable[[bytes], Sample],
     ) -> None: ...
 
     @overload
     def __init__(
-        self: Dataset[tuple[bytes, Label]],
+        self: Dataset[tuple[Any, Any]],
         root: StrPath,
         items: Sequence[Item] | None = ...,
         *,
-        label: Callable[[str], Label],
-    ) -> None: ...
-
-    @overload
-    def __init__(
-        self: Dataset[tuple[Value, Label]],
-        root: StrPath,
-        items: Sequence[Item] | None = ...,
-        *,
-        transform: Callable[[bytes], Value],
-        label: Callable[[str], Label],
+        transform: Callable[[bytes], object] | None = ...,
+        label: Callable[[str], object],
     ) -> None: ...
 
     def __init__(
@@ -89,7 +78,9 @@ class Dataset(Generic[Sample]):
         if self.transform is not None:
             samples = [self.transform(data) for data in samples]
         if self.label is not None:
-            paths = (to_path(item[0] if isinstance(item, (tuple, list)) else item) for item in items)
+            paths = (
+                to_path(item[0] if isinstance(item, (tuple, list)) else item) for item in items
+            )
             samples = [(sample, self.label(path)) for sample, path in zip(samples, paths)]
         return samples
 
