@@ -25,7 +25,11 @@ import (
 const (
 	classes    = 20
 	smallBytes = 4096
-	largeBytes = 110_000
+	// objectBytes are too many to be inline, and too few to be limited by TCP's window.
+	objectBytes = 8192
+	largeBytes  = 110_000
+	// cachedFiles fit a client's cache. The default dataset does not, like a real one.
+	cachedFiles = 4096
 )
 
 // run is one epoch. Its method is one of python/bench/epoch.py.
@@ -45,20 +49,23 @@ type result struct {
 
 // Compare is the sub-command dataset.
 func Compare() {
-	files := rig.Count("n", 4096, "files of 4 KiB; there are half as many of 110 KB")
+	files := rig.Count("n", 16384, "files of 4 KiB; there are an eighth as many of each other size")
 	limit := flag.Duration("cap", 2*time.Second, "`time` after which a run starts no further batch")
 	only := flag.String("only", "cpu,trips,rate", "comma-separated `kinds` of rows")
 	lineup := rig.SetupLineup("capstan")
 	selected := selectRows(rig.List(*only))
 	rig.Must(os.Setenv("CAPSTAN_MOUNT_OPTS", "batch"))
 	s := site{link: delaylink.New(), python: rig.Source() + "/python", limit: *limit,
-		files: map[int]int{smallBytes: *files, largeBytes: (*files + 1) / 2}}
+		files: map[int]int{smallBytes: *files, objectBytes: (*files + 7) / 8, largeBytes: (*files + 7) / 8}}
 	results := make([][]result, len(lineup.Names))
 	lineup.Alternate(func(i int, p rig.Peer) {
 		s.peer = p
 		s.link.SetRTT(0)
-		s.write(smallBytes)
-		s.write(largeBytes)
+		for _, size := range []int{smallBytes, objectBytes, largeBytes} {
+			if slices.ContainsFunc(selected, func(r row) bool { return r.other.Size == size }) {
+				s.write(size)
+			}
+		}
 		raw := rig.Get(os.OpenFile(lineup.File(i, ".json"), os.O_WRONLY|os.O_APPEND, 0))
 		for _, r := range runsOf(selected) {
 			got := s.measure(r, s.limit)
@@ -118,12 +125,12 @@ func (s site) write(size int) {
 func (s site) measure(r run, limit time.Duration) result {
 	s.link.SetRTT(r.RTT)
 	rig.Run(s.link.Far("env", "CLIENT_ADDRESS="+delaylink.FarAddress, s.peer.Script, "remount", s.peer.Dir)...)
-	epochsBefore := "0"
+	files, epochsBefore := s.files[r.Size], "0"
 	if r.Cached {
-		epochsBefore = "2"
+		files, epochsBefore = min(files, cachedFiles), "2"
 	}
 	out := rig.Run("env", "PYTHONPATH="+s.python+"/src", "python3", "-B", s.python+"/bench/epoch.py",
-		fmt.Sprint(s.peer.Dir, "/mnt-b/", r.Size), r.Method, fmt.Sprint(s.files[r.Size]), fmt.Sprint(classes), fmt.Sprint(r.Size),
+		fmt.Sprint(s.peer.Dir, "/mnt-b/", r.Size), r.Method, fmt.Sprint(files), fmt.Sprint(classes), fmt.Sprint(r.Size),
 		strings.TrimSpace(rig.Read(s.peer.Dir+"/pids/mnt-b")), epochsBefore, fmt.Sprint(limit.Seconds()))
 	got := result{run: r}
 	rig.Must(json.Unmarshal([]byte(out), &got))

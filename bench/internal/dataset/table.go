@@ -9,7 +9,7 @@ import (
 )
 
 // longRTT is so long that waits, and not processors, decide a run's time.
-const longRTT = 10 * time.Millisecond
+const longRTT = 20 * time.Millisecond
 
 // row compares the package with another method.
 type row struct {
@@ -22,6 +22,7 @@ var rows = []row{
 	{"cpu", "client CPU in µs, 4 KiB cold", run{"threads", smallBytes, false, 0}},
 	{"cpu", "client CPU in µs, 110 KB cold", run{"threads", largeBytes, false, 0}},
 	{"trips", "round trips, 4 KiB cold", run{"threads", smallBytes, false, longRTT}},
+	{"trips", "round trips, 8 KiB cold", run{"threads", objectBytes, false, longRTT}},
 	{"trips", "round trips, 110 KB cold", run{"threads", largeBytes, false, longRTT}},
 	{"rate", "samples a second at 1 ms, 4 KiB cold", run{"plain", smallBytes, false, time.Millisecond}},
 	{"rate", "samples a second at 1 ms, 110 KB cold", run{"plain", largeBytes, false, time.Millisecond}},
