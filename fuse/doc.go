@@ -14,6 +14,8 @@
 // A node id is an inode number, and for a directory whose dentry the kernel could not move a count
 // besides (places.go, moves.go).
 //
+// batch.go serves a file that is no inode, through which programs read many files at once.
+//
 // What the kernel does, and the rules B1–B12 that follow from it, are in
 // docs/internals/kernel.md. RELEASE, FORGET and FLUSH are answered without an RPC, unless a FLUSH
 // under a write lock has mapped pages to write back. Only SETLKW may
