@@ -62,7 +62,7 @@ down() {
 	shopt -s nullglob
 	for file in "$dir"/pids/*; do # the data is deleted next, so nothing needs a clean stop
 		pid=$(cat "$file")
-		ended "$pid" || kill -KILL "$pid" || status=1
+		ended "$pid" || kill -KILL -- "-$pid" || status=1 # its group: an orphan of mfsmaster may spin
 		await 30 ended "$pid" || status=1
 	done
 	clean_up
