@@ -261,10 +261,10 @@ func TestBatchesWorkInAPod(t *testing.T) {
 			echo shown >covered/f; setpriv --reuid 1001 --regid 1001 --clear-groups `+script, "sh", d.path("pod")).CombinedOutput()
 		return string(out), err
 	}
-	long, err := os.ReadFile(filepath.Join(d.path("pod"), "long"))
+	numbers, err := os.ReadFile(filepath.Join(d.path("pod"), "long"))
 	must(t, err)
 	out, err := inPod(cat + " . short long link covered/f")
-	if want := fmt.Sprintf("short\n%sshort\nshown\n", long); err != nil || out != want || batchedItems(t, c, d.path("stage")) != 2 {
+	if want := fmt.Sprintf("short\n%sshort\nshown\n", numbers); err != nil || out != want || batchedItems(t, c, d.path("stage")) != 2 {
 		t.Errorf("%v, %d items in the batch: %.300q", err, batchedItems(t, c, d.path("stage")), out)
 	}
 	for script, want := range map[string]string{

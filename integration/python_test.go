@@ -16,7 +16,8 @@ func unittest(t *testing.T, python, modules string) {
 	script := `export PYTHONDONTWRITEBYTECODE=1 CAPSTAN_TEST_MOUNT=$1 CAPSTAN_BIN=$2 CAPSTAN_CONF=$3; ` + python + ` -m unittest -v ` + modules
 	t.Log(sh(t, "../python/tests", script, "", "", ""))
 	out := sh(t, "../python/tests", script, c.Mount("-o", "batch"), harness.Binary(t), c.Conf())
-	if t.Log(out); strings.Contains(out, "skipped") {
+	t.Log(out)
+	if strings.Contains(out, "skipped") {
 		t.Error("tests were skipped on the mount")
 	}
 }

@@ -203,7 +203,8 @@ func TestSmallEntriesLeaveInodesToOthers(t *testing.T) {
 		others = inodes
 		newSource(200, 2000).read(t, c, 0, 1)
 		newSource(201, 2000).read(t, c, 0, 1)
-		if others = 0; free() < inodes-3 || c.Stats().Errors != 1 {
+		others = 0
+		if free() < inodes-3 || c.Stats().Errors != 1 {
 			t.Errorf("when others need all inodes, it keeps %d: %+v", inodes-free(), c.Stats())
 		}
 	})

@@ -34,7 +34,8 @@ func FuzzParseItems(f *testing.F) {
 		}
 		var again []byte
 		for _, it := range items {
-			if again = it.Append(again); int64(it.Offset) < 0 {
+			again = it.Append(again)
+			if int64(it.Offset) < 0 {
 				t.Fatalf("the offset of %+v is accepted", it)
 			}
 		}
