@@ -71,7 +71,7 @@ func TestWarmupSaysWhatTheDiskCacheHas(t *testing.T) {
 		})
 	}
 	wantWhole("fits", "at first")
-	sh(t, cache, "rm -r capstan-*")
+	sh(t, cache, "mv capstan-* gone")
 	wantWhole("fits", "of files that are in the page cache")
 	wantWhole("fits/.snap/s", "of a snapshot")
 
