@@ -129,6 +129,7 @@ func TestProgramsThatStopReadingHoldUpNobody(t *testing.T) {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Second)
+				synctest.Wait()
 				stalled = append(stalled, q)
 			}
 		}
