@@ -42,7 +42,8 @@ func TestAShardIsAcknowledgedOnlyWithAllItsSteps(t *testing.T) {
 		}
 		w.stuck[1] = false
 		for range 20 {
-			if w.run(1); len(answers) > 0 {
+			w.run(1)
+			if len(answers) > 0 {
 				break
 			}
 		}

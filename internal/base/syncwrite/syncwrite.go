@@ -30,18 +30,18 @@ const (
 
 // request is struct iocb of <linux/aio_abi.h> on a little-endian machine.
 type request struct {
-	data     uint64
-	key      uint32
-	rwFlags  uint32
-	opcode   uint16
-	priority int16
-	fd       uint32
-	buf      uint64
-	bytes    uint64
-	offset   int64
-	_        uint64
-	flags    uint32
-	eventFD  uint32
+	_       uint64 // aio_data
+	_       uint32 // aio_key
+	rwFlags uint32
+	opcode  uint16
+	_       int16 // aio_reqprio
+	fd      uint32
+	buf     uint64
+	bytes   uint64
+	offset  int64
+	_       uint64
+	flags   uint32
+	eventFD uint32
 }
 
 const (
