@@ -153,6 +153,14 @@ var exampleArgs = map[string]string{
 	"fsck":             "--repair",
 	"lockcert":         "--html report.html /mnt/a node2:/mnt/a",
 
+	"s3 bucket add": "proj /scratch/proj",
+	"s3 bucket ls":  "",
+	"s3 bucket rm":  "proj",
+	"s3 key create": "--user alice",
+	"s3 key ls":     "",
+	"s3 key rm":     "CAPSQ3ZJ7W2M5KXH4TNA",
+	"s3 serve":      "--listen :9000 --tls-cert s3.crt --tls-key s3.key",
+
 	"server ok-to-stop":  "node2 --wait 10m",
 	"server hold":        "node2 --for 4h",
 	"server release":     "node2",

@@ -42,7 +42,8 @@ var appOrder = []string{
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/mount vfs",
-	"capstanfs scratch volume",
+	"capstanfs s3/registry s3/serving scratch volume",
+	"s3/store",
 	"cluster/daemon",
 	"cluster/demo",
 }

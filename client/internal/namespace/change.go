@@ -275,3 +275,12 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 	}
 	return cmp.Or(capErr, err)
 }
+
+// RemoveExpected runs an unlink, rmdir or rename with the caller's own r.Expect, once.
+func (n *Namespace) RemoveExpected(o *op.Op, dir, newDir *inode.Inode, r *wire.Request) error {
+	err := n.remove(o, dir, newDir, r)
+	if errors.Is(err, permission.ErrUnexpected) {
+		return syscall.ECANCELED
+	}
+	return err
+}

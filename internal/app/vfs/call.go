@@ -19,21 +19,22 @@ const Search perm.Access = 1
 // Call is one operation. The inodes that it finds stay cached until it ends.
 type Call struct {
 	*Session
-	K *client.Caller
+	K     *client.Caller
+	Creds perm.Creds // with which it acts
 
-	held  []wire.Ino
-	links int // followed in the current path
+	root     *Node
+	confined bool // a path that leaves root fails
+	held     []wire.Ino
+	links    int // followed in the current path
 }
 
-// Do runs op, and gives its references back.
+// Do runs op with the credentials of the session, and gives its references back.
 func (s *Session) Do(name string, op func(*Call) error) error {
-	if !s.admit() {
-		return fs.ErrClosed
+	c, err := s.begin(name, s.caller, s.Creds)
+	if err != nil {
+		return err
 	}
-	defer s.calls.Done()
-	c := &Call{Session: s, K: new(s.caller)}
-	c.K.Op = name
-	defer c.release()
+	defer c.End()
 	switch err := op(c); {
 	case errors.Is(err, client.ErrClosed):
 		return fs.ErrClosed
@@ -42,6 +43,32 @@ func (s *Session) Do(name string, op func(*Call) error) error {
 	default:
 		return err
 	}
+}
+
+// BeginAs begins a call for another user, as a server does. End must follow.
+func (s *Session) BeginAs(name string, creds perm.Creds) (*Call, error) {
+	return s.begin(name, client.Caller{UID: creds.UID, GID: creds.GID, PID: s.caller.PID}, creds)
+}
+
+func (s *Session) begin(name string, k client.Caller, creds perm.Creds) (*Call, error) {
+	if !s.admit() {
+		return nil, fs.ErrClosed
+	}
+	k.Op = name
+	return &Call{Session: s, K: &k, Creds: creds, root: s.root}, nil
+}
+
+// End gives the references of a call back.
+func (c *Call) End() {
+	c.release()
+	c.calls.Done()
+}
+
+// Step runs op as a part of c that gives its own references back. Steps may run concurrently.
+func (c *Call) Step(op func(*Call) error) error {
+	step := &Call{Session: c.Session, K: new(*c.K), Creds: c.Creds, root: c.root, confined: c.confined}
+	defer step.release()
+	return op(step)
 }
 
 // DoPath is Do for an operation that begins with a path. Like the kernel, it starts over if an inode
@@ -72,7 +99,7 @@ func (c *Call) release() {
 // Permissions returns the current mode, owner and ACL of ino.
 func (c *Call) Permissions(ino wire.Ino) (perm.File, error) { return c.Client.Permissions(c.K, ino) }
 
-// May returns EACCES unless the session has the rights to ino.
+// May returns EACCES unless the caller has the rights to ino.
 func (c *Call) May(ino wire.Ino, want perm.Access) error {
 	if c.Creds.Capable(unix.CAP_DAC_OVERRIDE) || want&perm.Write == 0 && c.Creds.Capable(unix.CAP_DAC_READ_SEARCH) {
 		return nil
@@ -124,6 +151,25 @@ func (c *Call) ReadDir(dir *client.File, cookie *uint64, limit int) (entries []c
 		})
 		if err != nil || len(entries) > 0 || *cookie == from {
 			return entries, err
+		}
+	}
+}
+
+// EachEntry calls visit for the entries of a directory, in its order. It checks no permission.
+func (c *Call) EachEntry(dir wire.Ino, visit func(client.DirEntry)) error {
+	const entriesAtOnce = 4096
+	handle, err := c.Client.Open(c.K, dir, syscall.O_RDONLY, false)
+	if err != nil {
+		return err
+	}
+	defer c.Client.Release(handle)
+	for cookie := uint64(0); ; {
+		entries, err := c.ReadDir(handle, &cookie, entriesAtOnce)
+		if err != nil || len(entries) == 0 {
+			return err
+		}
+		for _, e := range entries {
+			visit(e)
 		}
 	}
 }

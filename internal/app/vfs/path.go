@@ -69,6 +69,37 @@ func CheckPath(path string) error {
 // Root is the root of the session.
 func (s *Session) Root() *Node { return s.root }
 
+// Root is where the paths of the call start.
+func (c *Call) Root() *Node { return c.root }
+
+// Confine makes paths start at dir. Those that would leave it, by ".." or by being absolute, fail with
+// EXDEV, as with RESOLVE_BENEATH of openat2(2).
+func (c *Call) Confine(dir *Node) { c.root, c.confined = NewRoot(dir.Ino), true }
+
+// ResolveDir returns the directory at path. It fails with ELOOP at any symbolic link.
+func (c *Call) ResolveDir(path string) (*Node, error) {
+	dir := c.root
+	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
+		if err := c.May(dir.Ino, Search); err != nil {
+			return nil, err
+		}
+		next, err := c.Existing(Place{Dir: dir, Name: name})
+		switch {
+		case err != nil:
+			return nil, err
+		case next.IsLink():
+			return nil, syscall.ELOOP
+		case !next.IsDir():
+			return nil, syscall.ENOTDIR
+		}
+		dir = next
+	}
+	return dir, nil
+}
+
+// ResolveAt returns the inode that p leads to, following symbolic links.
+func (c *Call) ResolveAt(p Place) (*Node, error) { return c.resolve(p, true) }
+
 // Locate resolves all but the last component of path. A relative path starts at the root too.
 func (c *Call) Locate(path string) (Place, error) {
 	if err := CheckPath(path); err != nil {
@@ -89,6 +120,9 @@ func (c *Call) Resolve(path string, follow bool) (*Node, error) {
 
 func (c *Call) walk(dir *Node, path string) (Place, error) {
 	if strings.HasPrefix(path, "/") {
+		if c.confined {
+			return Place{}, syscall.EXDEV
+		}
 		dir = c.root
 	}
 	for path = strings.TrimLeft(path, "/"); path != ""; {
@@ -132,6 +166,9 @@ func (c *Call) Existing(p Place) (*Node, error) {
 	case "", ".":
 		return p.Dir, nil
 	case "..":
+		if c.confined && p.Dir.parent == p.Dir {
+			return nil, syscall.EXDEV
+		}
 		return p.Dir.parent, nil
 	}
 	e, err := c.Client.Lookup(c.K, p.Dir.Ino, p.Name)

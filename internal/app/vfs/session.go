@@ -26,7 +26,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Session is a client that acts with the credentials that the process had when it connected.
+// Session is a client that acts with the credentials that the process had when it connected, unless
+// a call names others.
 type Session struct {
 	Client   *client.Client
 	Creds    perm.Creds

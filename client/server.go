@@ -1,0 +1,108 @@
+package client
+
+import (
+	"cmp"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// This file has the calls for a server of another protocol, which needs more than POSIX offers.
+
+// Description is the state of an inode at one moment.
+type Description struct {
+	wire.Attr
+	Ino     wire.Ino  // in a snapshot, that of the live inode
+	TimeSeq uint32    // rises whenever a time is set, so an mtime that was put back still shows
+	Xattrs  []wire.KV // must not be changed
+}
+
+// Describe returns the current attributes and xattrs. It does not count the blocks of a sparse file.
+func (c *Client) Describe(k *Caller, ino wire.Ino) (Description, error) {
+	if InSnapshot(ino) {
+		return viewed(c, k, ino, c.describeInSnapshot)
+	}
+	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (Description, error) {
+		err := in.AwaitTruncate(o)
+		if err == nil && !in.Knows(wire.MaskAll) {
+			err = c.requests.Fetch(o, in, wire.MaskAll)
+		}
+		return Description{Attr: in.Attr, Ino: in.Ino, TimeSeq: in.TimeSeq, Xattrs: in.Xattrs}, err
+	})
+}
+
+func (c *Client) describeInSnapshot(o *op.Op, ino wire.Ino) (Description, error) {
+	st, err := c.snaps.Stat(o, ino)
+	if err != nil {
+		return Description{}, err
+	}
+	d := Description{Attr: st.Attr, Ino: st.Ino, TimeSeq: st.TimeSeq, Xattrs: st.Xattrs}
+	if d.Mode&syscall.S_IFMT == syscall.S_IFDIR { // its entries are counted elsewhere
+		a, err := c.snaps.Getattr(o, ino)
+		d.Attr = a.Attr
+		return d, err
+	}
+	return d, nil
+}
+
+// ExpectedName is a name together with the inode that it is expected to lead to.
+type ExpectedName struct {
+	Dir  wire.Ino
+	Name string
+	Ino  *wire.Ino // 0: the name must be absent; nil: anything
+}
+
+// RenameIf is Rename, but fails with ECANCELED unless both names are as expected when the rank runs
+// it. The caller checks permissions, and has made the file's data durable.
+func (c *Client) RenameIf(k *Caller, from, to ExpectedName) error {
+	return c.removeIf(k, &wire.Request{Op: wire.OpRename, Ino: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name,
+		Expect: &wire.Expect{Name: from.Ino, NewName: to.Ino}})
+}
+
+// RemoveIf is the same for Unlink, or for Rmdir.
+func (c *Client) RemoveIf(k *Caller, name ExpectedName, isDir bool) error {
+	r := &wire.Request{Op: wire.OpUnlink, Ino: name.Dir, Name: name.Name, Expect: &wire.Expect{Name: name.Ino}}
+	if isDir {
+		r.Op = wire.OpRmdir
+	}
+	return c.removeIf(k, r)
+}
+
+func (c *Client) removeIf(k *Caller, r *wire.Request) error {
+	if InSnapshot(r.Ino) || InSnapshot(r.NewDir) || r.NewName == wire.SnapDirName {
+		return syscall.EROFS
+	}
+	if err := c.pacer.Admit(k, pace.Ops); err != nil {
+		return err
+	}
+	return c.do(k, r.Ino, func(o *op.Op, dir *inode.Inode) error {
+		newDir, err := c.inodes.Named(o, cmp.Or(r.NewDir, r.Ino))
+		if err != nil {
+			return err
+		}
+		defer newDir.Unref()
+		return c.names.RemoveExpected(o, dir, newDir, r)
+	})
+}
+
+// Life identifies the time between two evictions.
+func (c *Client) Life() uint64 {
+	defer c.env.Begin(nil).End()
+	return uint64(c.sessions.Life)
+}
+
+// AwaitJournals waits until all requests so far are durable, at all ranks. It flushes no file data.
+// It returns ErrLost if that life has ended, since an eviction may have lost some of them.
+func (c *Client) AwaitJournals(k *Caller, life uint64) error {
+	o := c.env.Begin(k)
+	defer o.End()
+	err := c.sessions.AwaitSafe(o, (*session.Session).Unsafe)
+	if err == nil && uint64(c.sessions.Life) != life {
+		return ErrLost
+	}
+	return err
+}

@@ -1,0 +1,201 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/s3/registry"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Limits of multipart uploads.
+const (
+	MaxParts     = 10_000
+	MinPartBytes = 5 << 20 // except for the last
+	MaxPartBytes = 5 << 30
+	maxUploads   = 50_000 // unfinished, of one user
+)
+
+// The names in the staging directory of an upload.
+const (
+	dataName   = TempPrefix + "data"
+	partPrefix = TempPrefix + "part."
+)
+
+// UploadInfo is the registry's record of an unfinished multipart upload. The data is in a staging
+// directory as near to the key as possible, where it counts toward the same quotas (GW6).
+type UploadInfo struct {
+	ID        string            `json:"id"`
+	Bucket    string            `json:"bucket"`
+	Key       string            `json:"key"`
+	Initiated time.Time         `json:"initiated"`
+	Meta      Meta              `json:"meta"`
+	Tags      map[string]string `json:"tags,omitempty"`
+	Checksum  Checksum          `json:"checksum,omitzero"` // without a value
+	Depth     int               `json:"depth"`             // of the key's directories, how many lie above the staging directory
+	Staging   wire.Ino          `json:"staging"`
+}
+
+func (u UploadInfo) recordName() string { return u.Bucket + "." + u.ID }
+
+const uploadsTable = "uploads"
+
+// uploads are those of the user. No other can see or use them.
+func (b *Bucket) uploads() registry.Table[UploadInfo] {
+	return registry.NewTable[UploadInfo](b.store.Registry, uploadsTable, strconv.FormatUint(uint64(b.c.Creds.UID), 10))
+}
+
+// BeginUpload starts a multipart upload and returns its id.
+func (b *Bucket) BeginUpload(keyText string, meta Meta, tags map[string]string, sum Checksum) (string, error) {
+	k, err := parseNewKey(keyText)
+	switch {
+	case err != nil:
+		return "", err
+	case k.isDir():
+		return "", ErrDirWithData
+	case !meta.valid():
+		return "", ErrBadMetadata
+	}
+	if open, err := b.uploads().Len(); err != nil || open >= maxUploads {
+		return "", cmp.Or(err, ErrManyUploads)
+	}
+	info := UploadInfo{ID: newID(), Bucket: b.name, Key: keyText, Initiated: time.Now().UTC(), Meta: meta, Tags: tags, Checksum: sum}
+	var parent *vfs.Node
+	err = retry(func() error {
+		if err := b.mayPut(k, nil); err != nil {
+			return err
+		}
+		dir, missing, err := b.descend(k.dirs)
+		if err != nil {
+			return err
+		}
+		staging, err := b.mkdir(dir, TempPrefix+info.ID, 0o700)
+		if err == nil {
+			parent, info.Depth, info.Staging = dir, len(k.dirs)-len(missing), staging.Ino
+		}
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	err = b.createData(info.Staging)
+	if err == nil {
+		err = b.uploads().Add(info.recordName(), info)
+	}
+	if err != nil {
+		b.store.warnIf(removeTemporary(b.c, parent, TempPrefix+info.ID), info)
+		return "", err
+	}
+	return info.ID, b.sync()
+}
+
+func (b *Bucket) createData(staging wire.Ino) error {
+	e, f, err := b.c.Client.Create(b.c.K, staging, dataName, fileMode, b.c.Umask, createFlags)
+	b.c.Hold(e)
+	if err == nil {
+		b.c.Client.Release(f)
+	}
+	return err
+}
+
+// Uploads returns the user's unfinished uploads to this bucket, by key and then by age.
+func (b *Bucket) Uploads() (list []UploadInfo, _ error) {
+	names, err := b.uploads().Names()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if id, ours := strings.CutPrefix(name, b.name+"."); !ours || !validID(id) {
+			continue
+		}
+		info, err := b.uploads().Get(name)
+		if errors.Is(err, registry.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		info.Meta, info.Tags = Meta{}, nil // they may be large, and no listing shows them
+		list = append(list, info)
+	}
+	slices.SortStableFunc(list, func(x, y UploadInfo) int { return strings.Compare(x.Key, y.Key) })
+	return list, nil
+}
+
+// Upload is a multipart upload during one request.
+type Upload struct {
+	UploadInfo
+	b       *Bucket
+	key     key
+	parent  *vfs.Node
+	staging *vfs.Node // nil if it has been moved or removed
+}
+
+// Upload finds an unfinished upload.
+func (b *Bucket) Upload(keyText, id string) (*Upload, error) {
+	if !validID(id) {
+		return nil, ErrNoUpload
+	}
+	info, err := b.uploads().Get(UploadInfo{Bucket: b.name, ID: id}.recordName())
+	if errors.Is(err, registry.ErrNotFound) || err == nil && info.Key != keyText {
+		return nil, ErrNoUpload
+	}
+	if err != nil {
+		return nil, err
+	}
+	u := &Upload{UploadInfo: info, b: b}
+	if u.key, err = parseNewKey(keyText); err != nil {
+		return nil, err
+	}
+	parent, staging, err := b.entry(u.key.dirs[:min(max(info.Depth, 0), len(u.key.dirs))], TempPrefix+id)
+	if err != nil && !errors.Is(err, ErrParentIsFile) {
+		return nil, noUpload(err)
+	}
+	if staging != nil && staging.Ino == info.Staging { // whoever may write to the parent could plant another
+		u.parent, u.staging = parent, staging
+	}
+	return u, nil
+}
+
+// noUpload is for an error in the staging directory, which an abort may have removed.
+func noUpload(err error) error {
+	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ESTALE) || errors.Is(err, errRaced) {
+		return ErrNoUpload
+	}
+	return err
+}
+
+// file returns a regular file of the staging directory, or nil.
+func (u *Upload) file(c *vfs.Call, name string) (*vfs.Node, error) {
+	if u.staging == nil {
+		return nil, ErrNoUpload
+	}
+	if err := c.May(u.staging.Ino, vfs.Search); err != nil {
+		return nil, noUpload(err)
+	}
+	n, err := c.Lookup(vfs.Place{Dir: u.staging, Name: name})
+	if n == nil || n.Type != syscall.S_IFREG {
+		return nil, noUpload(err)
+	}
+	return n, nil
+}
+
+// Abort removes the upload durably.
+func (u *Upload) Abort() error {
+	if u.staging != nil {
+		if err := removeTemporary(u.b.c, u.parent, TempPrefix+u.ID); err != nil {
+			return err
+		}
+	}
+	u.b.prune(u.key.dirs)
+	if err := u.b.uploads().Remove(u.recordName()); err != nil && !errors.Is(err, registry.ErrNotFound) {
+		return err
+	}
+	return u.b.sync()
+}

@@ -1,0 +1,95 @@
+package server
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+// Listener accepts HTTP or HTTPS.
+type Listener struct {
+	net.Listener
+	URL string
+
+	tls *tls.Config // nil for HTTP
+}
+
+// Listen binds addr. Without a certificate it serves plain HTTP.
+func Listen(addr, certFile, keyFile string, log zerolog.Logger) (*Listener, error) {
+	l, scheme := &Listener{}, "http://"
+	if certFile != "" {
+		cert := &certificate{certFile: certFile, keyFile: keyFile, log: log}
+		if err := cert.load(); err != nil {
+			return nil, err
+		}
+		l.tls, scheme = &tls.Config{GetCertificate: cert.get, MinVersion: tls.VersionTLS12}, "https://"
+	}
+	tcp, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	if bound, ok := tcp.Addr().(*net.TCPAddr); ok && !bound.IP.IsLoopback() && l.tls == nil {
+		log.Warn().Msg("without --tls-cert, others on the network can read the data and repeat requests")
+	}
+	l.Listener, l.URL = tcp, scheme+tcp.Addr().String()
+	return l, nil
+}
+
+// Accept returns the next connection.
+func (l *Listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	switch {
+	case err != nil:
+		return nil, err
+	case l.tls != nil:
+		return tls.Server(progressing{conn}, l.tls), nil
+	}
+	return progressing{conn}, nil
+}
+
+// progressing ends a response that its client has stopped reading, since that keeps a file open.
+type progressing struct{ net.Conn }
+
+func (c progressing) Write(p []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
+const certificateRefresh = 10 * time.Second
+
+// certificate follows its files, so that a renewal needs no restart.
+type certificate struct {
+	certFile, keyFile string
+	log               zerolog.Logger
+
+	mu      sync.Mutex
+	current *tls.Certificate
+	tried   time.Time
+}
+
+func (c *certificate) load() error {
+	c.tried = time.Now()
+	loaded, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
+	if err != nil {
+		return fmt.Errorf("certificate %s with key %s: %w", c.certFile, c.keyFile, err)
+	}
+	c.current = &loaded
+	return nil
+}
+
+func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.tried) > certificateRefresh {
+		if err := c.load(); err != nil {
+			c.log.Warn().Err(err).Msg("keeping the previous certificate")
+		}
+	}
+	return c.current, nil
+}
