@@ -7,9 +7,10 @@ COPY deploy/image/go.mod deploy/image/go.sum deploy/image/
 RUN go build -C deploy/image -gcflags=all='-l -dwarf=false' -o /sidecars/ tool
 COPY . .
 RUN go build -o /capstan ./cmd/capstan
+RUN go build -C s3 -o /capstan-s3 ./cmd/capstan-s3
 
 FROM scratch
 COPY --from=build /sidecars/ /bin/
-COPY --from=build /capstan /bin/
+COPY --from=build /capstan /capstan-s3 /bin/
 ENV PATH=/bin
 ENTRYPOINT ["/bin/capstan"]

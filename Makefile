@@ -5,7 +5,7 @@ SHELL := /bin/bash -o pipefail
 export GOFLAGS := $(sort $(GOFLAGS) -trimpath)
 
 # The compiler and the linters otherwise spend much of their time collecting small heaps.
-build raced-binary cluster-binaries test-binaries lint compat check: export GOGC ?= 400
+build build-s3 raced-binary cluster-binaries test-binaries lint compat check: export GOGC ?= 400
 # make check runs vet.
 GOTEST = $(GO) test -vet=off -timeout 20m
 
@@ -15,17 +15,39 @@ export RUN JOBS V
 
 .PHONY: demo build check bench sim diagrams docs
 
-demo: build ## a whole cluster and a mount in one process
-	@exec bin/capstan demo
+demo: build $(if $(S3),build-s3) ## a whole cluster and a mount in one process; S3=127.0.0.1:9000 adds a gateway
+	@exec bin/capstan demo $(if $(S3),--s3 $(S3))
 
 build:
 	$(GO) build -o bin/capstan ./cmd/capstan
 
+# The libraries of the S3 gateway take minutes to compile. So CI has them only in the rows s3-test and s3-churn.
+WITH_S3 ?= $(if $(filter true,$(CI)),,1)
+export WITH_S3
+.PHONY: build-s3 s3-check s3-test s3-churn s3-bench
+build-s3:
+	$(GO) build -C s3 -o ../bin/ ./cmd/capstan-s3
+
+s3-check:
+	$(GO) mod tidy -C s3 -diff
+	$(GO) vet -C s3 ./...
+
+s3-test: build build-s3 s3-check ## the S3 gateway with real clients, which it installs, and versitygw's suite
+	WITH_S3=1 .ci/lint s3
+	.ci/s3-test $(if $(RUN),-test.run '$(RUN)') $(if $(V),-test.v)
+
+s3-churn:
+	$(MAKE) churn WITH_S3=1
+
+s3-bench: build build-s3 ## the gateway beside versitygw on a mount and MinIO; FLAGS=-help
+	.ci/s3-test bench $(FLAGS)
+
 PREFIX ?= /usr/local
 SBINDIR ?= /sbin
 .PHONY: install package package-test
-install: build ## the program, units, man pages and completions in PREFIX, and the helper of mount(8) in SBINDIR
+install: build build-s3 ## the program, units, man pages and completions in PREFIX, and the helper of mount(8) in SBINDIR
 	install -D -m 755 bin/capstan $(DESTDIR)$(PREFIX)/bin/capstan
+	install -m 755 bin/capstan-s3 $(DESTDIR)$(PREFIX)/bin/capstan-s3
 	install -d $(DESTDIR)$(SBINDIR)
 	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)$(SBINDIR)/mount.fuse.capstan
 	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)$(SBINDIR)/mount.capstan
@@ -133,9 +155,9 @@ fault-load: faults-binaries ## a busy machine must cause no failover and no evic
 	$(FAULTS_RUN) '^TestLoad$$'
 
 .PHONY: churn
-churn: build ## all features at random against a model, under faults; SEED=first SEEDS=n JOBS=clusters
+churn: build $(if $(WITH_S3),build-s3) ## all features at random against a model, under faults; SEED=first SEEDS=n JOBS=clusters
 	$(GO) test -vet=off -c -o bin/churn.test ./integration/churn
-	CAPSTAN_CHURN=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} unshare --mount bin/churn.test \
+	CAPSTAN_CHURN=1 CAPSTAN_CHURN_S3=$(WITH_S3) CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} unshare --mount bin/churn.test \
 		-test.v -test.timeout 0 -test.parallel $(or $(JOBS),1) -test.run '^TestChurn$$'
 
 SCALE_RUN = CAPSTAN_SCALE=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} bin/scale.test -test.v -test.timeout 0 $(if $(RUN),-test.run 'TestScale/($(RUN))')
@@ -179,7 +201,7 @@ compat: ## the Go API, verbs, flags, settings and metrics of every release are a
 	.ci/apidiff
 	$(GO) test -run ReleasedNames ./cmd/capstan
 
-check: lint compat ## those two, vet, format, import rules, the test table, generated pages
+check: lint compat $(if $(WITH_S3),s3-check) ## those two, vet, format, import rules, the test table, generated pages
 	$(GO) vet ./...
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not gofmt-ed:"; echo "$$bad"; exit 1; fi
 	$(GO) test ./internal/archtest ./internal/doctest ./integration/internal/testplan ./internal/shell/conf ./internal/base/metrics

@@ -66,6 +66,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 		t.Errorf("version: %s", got)
 	}
 	mustExec(t, "bash", "-c", ". "+usr+"/share/bash-completion/completions/capstan && complete -p capstan")
+	mustExec(t, usr+"/bin/capstan-s3", "--help")
 	mustExec(t, "grep", "alert:", usr+"/share/capstan/prometheus/alerts.yml")
 
 	t.Setenv("MANPATH", usr+"/share/man") // systemd-analyze looks up each unit's man page
@@ -73,7 +74,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 	harness.Need(t, "man")
 	relocate := strings.NewReplacer("ExecStart=", "ExecStart="+root, "/var/lib/capstan", state)
 	var command string
-	for _, name := range []string{"capstan-mirror@", "capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
+	for _, name := range []string{"capstan-s3", "capstan-mirror@", "capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
 		name += ".service"
 		text, err := os.ReadFile(usr + "/lib/systemd/system/" + name)
 		must(t, err)

@@ -22,7 +22,7 @@ import (
 
 func demoCmd() *cobra.Command {
 	var over conf.Overrides
-	var dir string
+	var dir, s3 string
 	cmd := &cobra.Command{Use: "demo [MOUNTPOINT]", Short: "Run a cluster and a mount in one process", Args: cobra.MaximumNArgs(1),
 		Long: `Runs a monitor, three OSDs, an MDS and a mount in one process until Ctrl-C. The data
 directory persists between runs. It prints the address of a dashboard on 127.0.0.1.`,
@@ -31,9 +31,10 @@ directory persists between runs. It prints the address of a dashboard on 127.0.0
 			if len(args) == 1 {
 				mnt = args[0]
 			}
-			return runDemo(cmd, dir, mnt, &over)
+			return runDemo(cmd, dir, mnt, s3, &over)
 		}}
 	cmd.Flags().StringVar(&dir, "dir", demo.DefaultDir(), "data `directory`")
+	cmd.Flags().StringVar(&s3, "s3", "", "also serve S3 on this `address`, such as 127.0.0.1:9000")
 	over.Flags(cmd.Flags(), "osds", "osd_size", "log_level", "metrics_listen", "slow_op")
 	later(cmd, "ranks", 1, "several ranks")
 	later(cmd, "standbys", 0, "standbys")
@@ -41,7 +42,7 @@ directory persists between runs. It prints the address of a dashboard on 127.0.0
 	return cmd
 }
 
-func runDemo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
+func runDemo(cmd *cobra.Command, dir, mnt, s3 string, over *conf.Overrides) error {
 	ctx, began := cmd.Context(), time.Now()
 	// A reader of our output that goes away (`capstan demo | head`) must not take us away: the
 	// mount would stay behind, dead.
@@ -63,8 +64,14 @@ func runDemo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 	}
 	m, err := l.Mount(ctx, mnt, "fsname=capstan-demo")
 	pageCtx, stopPage := context.WithCancel(ctx)
-	if err == nil {
+	var gateway demoGateway
+	var aboutS3 string
+	if err == nil && s3 != "" {
+		aboutS3, failed = gateway.start(ctx, l.Env, mnt, s3, filepath.Join(dir, "demo.log"))
+	}
+	if err == nil && failed == nil {
 		printDemo(cmd, l, dir, mnt, serveDemoDashboard(pageCtx, l.Env), time.Since(began))
+		_, err = fmt.Fprint(cmd.OutOrStdout(), aboutS3)
 		proc.NotifyParent(mnt, nil)
 		select {
 		case <-ctx.Done():
@@ -73,10 +80,11 @@ func runDemo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 			fmt.Fprintf(cmd.OutOrStdout(), "\n%s was unmounted, stopping …\n", mnt)
 		case failed = <-l.Failed():
 		}
-	} else if ctx.Err() == nil {
+	} else if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w\n%s says why; if it names an unknown record version, the directory is of another capstan: use that one, or give another --dir", err, filepath.Join(dir, "demo.log"))
 	}
 	stopPage()
+	failed = errors.Join(failed, gateway.stop())
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 	defer cancel()
 	notes, cerr := l.Close(stopCtx)

@@ -7,7 +7,7 @@ section: admin
 license: Apache-2.0
 description: |-
   Distributed POSIX file system
-  The Capstan servers, FUSE client and administration tools.
+  The Capstan servers, FUSE client, S3 gateway and administration tools.
 recommends: [fuse3, logrotate]
 umask: 0o022
 scripts:
@@ -16,6 +16,7 @@ scripts:
   postremove: deploy/package/reload.sh
 contents:
   - {src: dist/stage/capstan, dst: /usr/bin/capstan}
+  - {src: dist/stage/capstan-s3, dst: /usr/bin/capstan-s3}
   - {src: ../bin/capstan, dst: /usr/sbin/mount.capstan, type: symlink}
   - {src: ../bin/capstan, dst: /usr/sbin/mount.fuse.capstan, type: symlink}
   - {src: ../bin/capstan, dst: /usr/sbin/umount.fuse.capstan, type: symlink}

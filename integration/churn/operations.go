@@ -65,6 +65,9 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"mirror", 2, rootOnly, allHomes, mirror},
 	{"snapshot-in-mirror", 2, ownerOnly, allHomes, snapshotMirror},
 
+	{"s3-upload", 6, ownerOnly, oneHome, s3Upload},
+	{"s3-download", 3, ownerOnly, oneHome, s3Download},
+
 	{"project", 2, rootOnly, oneHome, makeProject},
 	{"limit-user", 2, rootOnly, oneHome, limitUser},
 	{"exceed-limit", 2, ownerOnly, oneHome, exceedLimit},

@@ -56,6 +56,7 @@ func newWorld(t *testing.T) *world {
 	// Whatever the workers leave, the last phase finds an encoded file to lose.
 	c.Clients[0].Must("dd if=/dev/urandom of=mnt/at-rest bs=1M count=1 conv=fsync status=none")
 	w.makeHomes(local)
+	w.gateway = startGateway(w)
 	c.AwaitHealthy()
 	return w
 }

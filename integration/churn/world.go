@@ -19,6 +19,7 @@ type world struct {
 	standby *harness.Node // has the second cluster, and mounts it
 	program string        // a copy of capstan that every user may run
 	homes   []*home
+	gateway *gateway // nil: none runs
 
 	met        tally // known failures
 	operations tally

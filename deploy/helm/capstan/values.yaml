@@ -34,7 +34,7 @@ servers:
   resources:
     requests: {cpu: 250m, memory: 1Gi}
 
-# The image of `make image` or the Dockerfile. It holds capstan and the CSI sidecars.
+# The image of `make image` or the Dockerfile. It holds capstan, its S3 gateway and the CSI sidecars.
 image:
   repository: localhost/capstan
   tag: "" # the chart's appVersion
@@ -88,3 +88,17 @@ node:
     - operator: Exists
   resources: # of each container; mounts run outside the pod
     requests: {cpu: 10m, memory: 32Mi}
+
+s3:
+  replicas: 0 # of the S3 gateway
+  # A Secret whose entry capstan.conf holds a client key. Gateways face users, so they get no admin key.
+  secret: ""
+  # A Secret of type kubernetes.io/tls. Without one, the gateways serve plain HTTP.
+  tlsSecret: ""
+  region: us-east-1
+  serviceType: ClusterIP
+  podMonitor: false # with servers.metrics.labels
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations: []
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}

@@ -24,6 +24,8 @@ var targets = map[string][]string{
 	"kernel-test-short": {".ci/kernel-test", ".ci/vm", ".ci/vm-init"},
 	"kube-test":         {"integration/kube", ".ci/kube-test", ".ci/kube-cluster"},
 	"package-test":      {"integration/package_test.go", ".ci/systemd-test", ".ci/systemd-guest"},
+	"s3-churn":          {"integration/churn/op_s3.go"},
+	"s3-test":           {"s3", ".ci/s3-test"},
 	"scale-short":       {"integration/scale"},
 }
 

@@ -230,7 +230,7 @@ func (x *read) fill(e *wire.SnapEntry, encoded []byte) wire.Rank {
 		return wire.Rank(dn.At - 1)
 	}
 	v := dn.Inode.Cached()
-	e.Stat = wire.InodeStat{Ino: v.Ino, Valid: wire.MaskAll, Target: v.Target, Flags: v.Flags(),
+	e.Stat = wire.InodeStat{Ino: v.Ino, Valid: wire.MaskAll, Target: v.Target, Flags: v.Flags(), TimeSeq: v.TimeSeq,
 		HasXattrs: true, HasACL: v.HasACL(), Xattrs: v.VisibleXattrs(), Attr: v.Attr()}
 	_, isFrag := cache.FragNumber(e.Name)
 	e.Denied = !isFrag && x.policy.Hides(confine.Inode{Mode: v.Mode, UID: v.UID, GID: v.GID, HasACL: v.HasACL()})

@@ -1,0 +1,108 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/rs/zerolog"
+	"github.com/versity/versitygw/tests/integration"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/s3/store"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/s3/internal/protocol"
+	"github.com/capstan-fs/capstan/s3/internal/server"
+)
+
+// implemented selects versitygw's tests of the operations that the gateway has. The others are about
+// accounts, policies, ACLs, versions, locks, CORS, websites and form uploads.
+var implemented = regexp.MustCompile(`^((Authentication|PresignedAuth|HeadBucket|GetBucketLocation|(Put|Get|Head|Copy|Delete)Object|` +
+	`DeleteObjects|GetObjectAttributes|(Put|Get|Delete)ObjectTagging|ListObjects(V2)?|(Create|Completed?|Abort)MultipartUpload|` +
+	`UploadPart(Copy)?|ListParts|ListMultipartUploads|Server|(Uns|S)ignedStreaming?Payload(Trailer)?)_|Router)|_not_implemented$`)
+
+// withBuckets lets each test of the suite create and delete its bucket, as only an administrator can otherwise.
+type withBuckets struct {
+	*protocol.Backend
+	store *store.Store
+}
+
+func (be withBuckets) CreateBucket(_ context.Context, in *s3.CreateBucketInput, _ []byte) error {
+	name := strings.Clone(*in.Bucket)
+	dir := filepath.Join(mountPoint, name)
+	if err := errors.Join(os.Mkdir(dir, 0o755), os.Chown(dir, userID, userID)); err != nil {
+		return err
+	}
+	_, err := be.store.Registry.AddBucket(name, "/"+name)
+	return err
+}
+
+func (be withBuckets) DeleteBucket(_ context.Context, name string) error {
+	_, err := be.store.Registry.RemoveBucket(strings.Clone(name))
+	return err
+}
+
+func serveSuite(t *testing.T) (url string) {
+	c, err := conf.Load(cluster.Conf)
+	must(t, err)
+	log := zerolog.New(os.Stderr).Level(zerolog.WarnLevel)
+	env, err := connect.NewEnv(c, log)
+	must(t, err)
+	session, err := vfs.Connect(t.Context(), env, "suite", "")
+	must(t, err)
+	objects, err := store.New(session, log)
+	must(t, err)
+	be := protocol.NewBackend(objects, log)
+	gateway, err := server.New(withBuckets{be, objects}, be.Accounts(), be.Meter, region)
+	must(t, err)
+	listener, err := server.Listen("127.0.0.1:0", "", "", log)
+	must(t, err)
+	ended := make(chan error)
+	go func() { ended <- gateway.Serve(t.Context(), listener) }()
+	t.Cleanup(func() { must(t, errors.Join(<-ended, session.Close(context.Background()))) })
+	return listener.URL
+}
+
+func TestTheSuiteOfVersitygw(t *testing.T) {
+	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull,
+		"AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "", "AWS_CA_BUNDLE": ""} {
+		t.Setenv(name, value)
+	}
+	text, err := os.ReadFile("testdata/expected-failures.txt")
+	must(t, err)
+	expected := strings.Fields(regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(string(text), ""))
+	suite := integration.NewS3Conf(integration.WithAccess(userKey.ID), integration.WithSecret(userKey.Secret),
+		integration.WithRegion(region), integration.WithEndpoint(serveSuite(t)))
+	tests, passed, failed := integration.GetIntTests(), 0, 0
+	for _, name := range expected {
+		if tests[name] == nil || !implemented.MatchString(name) {
+			t.Errorf("%s is expected to fail, but does not run", name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(tests)) {
+		if !implemented.MatchString(name) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			switch err := tests[name](suite); {
+			case err == nil && slices.Contains(expected, name):
+				t.Error("it passes: remove it from the expected failures")
+			case err == nil:
+				passed++
+			case slices.Contains(expected, name):
+				failed++
+			default:
+				t.Error(err)
+			}
+		})
+	}
+	t.Logf("%d passed, and %d failed as expected", passed, failed)
+}
