@@ -126,3 +126,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.daemon }} evicted a client, which may have lost buffered data."
+      - alert: CapstanS3Errors
+        expr: increase(capstan_s3_requests_total{code="InternalError"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "An S3 gateway fails {{ $labels.op }} requests; its log has the cause."

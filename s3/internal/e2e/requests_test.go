@@ -96,6 +96,8 @@ func TestABadRequestChangesNothing(t *testing.T) {
 		{rawRequest{method: "PUT", target: k + "?partNumber=1&uploadId=..%2F..%2Fkeys"}, "NoSuchUpload"},
 		{rawRequest{method: "GET", target: "/" + *b.name + "?list-type=2&continuation-token=x"}, "InvalidArgument"},
 		{rawRequest{method: "DELETE", target: "/" + *b.name}, "NotImplemented"},
+		{rawRequest{method: "PUT", target: "/" + *b.name}, "BucketAlreadyOwnedByYou"},
+		{rawRequest{method: "PUT", target: "/new-bucket"}, "AccessDenied"},
 		{rawRequest{method: "PATCH", target: "/list-users"}, "405"},
 	} {
 		if got := c.send(t, gateway); !strings.Contains(got, "<Code>"+c.code) && !strings.HasPrefix(got, c.code) {

@@ -28,10 +28,12 @@ func (a accounts) GetUserAccount(access string) (auth.Account, error) {
 	return auth.Account{Access: key.ID, Secret: key.Secret, Role: auth.RoleAdmin, UserID: int(key.UID), GroupID: int(key.GID)}, nil
 }
 
+// ResolveAccounts finds no grantee missing. The library asks before CreateBucket, and no ACL is kept.
+func (accounts) ResolveAccounts([]string) (missing []string, _ error) { return nil, nil }
+
 var errNotImplemented = s3err.GetAPIError(s3err.ErrNotImplemented)
 
 func (accounts) CreateAccount(auth.Account) error                  { return errNotImplemented }
-func (accounts) ResolveAccounts([]string) ([]string, error)        { return nil, errNotImplemented }
 func (accounts) UpdateUserAccount(string, auth.MutableProps) error { return errNotImplemented }
 func (accounts) DeleteUserAccount(string) error                    { return errNotImplemented }
 func (accounts) ListUserAccounts() ([]auth.Account, error)         { return nil, errNotImplemented }

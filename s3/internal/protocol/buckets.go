@@ -82,7 +82,9 @@ func (be *Backend) GetBucketVersioning(ctx context.Context, bucket string) (s3re
 // The library asks for the following in many requests, also before it has checked a signature. The
 // answers are the same for every name, and admit no anonymous request.
 
-var noGrants = []byte(`{"Owner":"capstan"}`)
+const bucketOwner = "capstan"
+
+var noGrants = []byte(`{"Owner":"` + bucketOwner + `"}`)
 
 // GetBucketAcl returns one without grants.
 func (be *Backend) GetBucketAcl(ctx context.Context, in *s3.GetBucketAclInput) ([]byte, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"maps"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -29,6 +30,9 @@ func parseSource(header *string, conditions backend.PreConditions) (copySource, 
 func (s copySource) check(o *store.Object) error { return checkRead(o, s.conditions) }
 
 func (be *Backend) withSource(ctx context.Context, s copySource, op func(*store.Reader) error) error {
+	if owner := httpOf(ctx).Request.Header.Peek("X-Amz-Source-Expected-Bucket-Owner"); len(owner) > 0 && string(owner) != bucketOwner {
+		return s3err.GetAPIError(s3err.ErrAccessDenied)
+	}
 	return be.in(ctx, s.bucket, func(b *store.Bucket) error {
 		r, err := b.Get(s.key)
 		if err != nil {
@@ -77,6 +81,9 @@ func copyObject(ctx context.Context, b *store.Bucket, in *s3response.CopyObjectI
 	replacesMeta := in.MetadataDirective == types.MetadataDirectiveReplace
 	if replacesMeta {
 		meta = metaOf(ctx, in.Metadata)
+	} else {
+		meta.Headers = maps.Clone(meta.Headers)
+		delete(meta.Headers, "X-Amz-Website-Redirect-Location") // S3 does not copy it
 	}
 	if in.TaggingDirective == types.TaggingDirectiveReplace {
 		if tags, err = parseTags(in.Tagging); err != nil {

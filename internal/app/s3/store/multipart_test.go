@@ -175,7 +175,7 @@ func TestAbandonedUploadsAreRemoved(t *testing.T) {
 	recent := f.begin(alice, "recent")
 	f.list(Query{Delimiter: "/", Max: 10})
 
-	f.fails("the sweep", f.store.Sweep(t.Context(), cutOff), unix.ENOTEMPTY)
+	f.must(f.store.Sweep(t.Context(), cutOff))
 	f.must(f.as(alice, func(b *Bucket) error {
 		uploads, err := b.Uploads()
 		if len(uploads) != 1 || uploads[0].ID != recent {

@@ -139,6 +139,9 @@ func (s *Store) expireStray(c *vfs.Call, found stray, before time.Time) error {
 	if err := removeTemporary(c, dir, found.name); err != nil {
 		return err
 	}
+	if stays, err := c.Lookup(vfs.Place{Dir: dir, Name: found.name}); stays != nil || err != nil {
+		return err
+	}
 	s.expired.Add(1)
 	s.log.Info().Stringer("directory", found.dir).Str("name", found.name).Msg("removed an abandoned upload")
 	return nil
@@ -166,6 +169,9 @@ func removeTemporary(c *vfs.Call, parent *vfs.Node, name string) error {
 		if !errors.Is(err, syscall.ENOTEMPTY) {
 			break
 		}
+	}
+	if errors.Is(err, syscall.ENOTEMPTY) { // it stays, with what is not the gateway's
+		return nil
 	}
 	return unlessGone(err)
 }
