@@ -1,6 +1,7 @@
 package churn
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -64,7 +65,7 @@ func (t *turn) request(method, target, header string, body []byte) (r response, 
 	}
 	out, err := t.gateway.host.Run(fmt.Sprintf("curl -sS --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u %s:%s -X %s -H '%s' "+
 		"-H 'X-Amz-Content-Sha256: UNSIGNED-PAYLOAD' --data-binary @%s.in -o %[5]s.out -w '%%{http_code} %%header{etag}' '%s/%s/%s'",
-		key.ID, key.Secret, method, header, file, gatewayURL, t.home.name(), target))
+		key.ID, key.Secret, method, cmp.Or(header, "Accept: */*"), file, gatewayURL, t.home.name(), target))
 	if err != nil {
 		return r, fmt.Errorf("curl: %w: %s", err, out)
 	}
