@@ -73,7 +73,8 @@ func servePosix(dir, addr string) error {
 }
 
 func startMinIO(o options, _ *rig.Cluster) (*server, error) {
-	s, dir := &server{id: "bench", secret: rand.Text()}, filepath.Join(o.dir, "minio")
+	// The signer caches its keys by their ids.
+	s, dir := &server{id: "minio", secret: rand.Text()}, filepath.Join(o.dir, "minio")
 	if err := os.MkdirAll(filepath.Join(dir, bucket), 0o755); err != nil {
 		return nil, err
 	}

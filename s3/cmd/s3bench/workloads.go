@@ -78,8 +78,8 @@ func measure(o options, cluster *rig.Cluster, p peer) (_ figures, err error) {
 		}
 	}()
 	t := trial{options: o, server: s, peer: p, figures: figures{}}
-	for range 100 { // MinIO listens before it serves
-		if _, err = s.request("HEAD", "", nil, io.Discard); err == nil {
+	for range 50 { // MinIO listens before it serves
+		if _, err = s.request("GET", "?location", nil, io.Discard); err == nil {
 			break
 		}
 		time.Sleep(100 * time.Millisecond)
