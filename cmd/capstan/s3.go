@@ -117,7 +117,7 @@ func s3KeyCreateCmd() *cobra.Command {
 		Long: `Prints the key and its secret as variables for a shell. The key keeps the groups that the user has
 now. When those change, create another key and remove this one.`}
 	name := cmd.Flags().String("user", "", "`name` or number of the user")
-	groups := cmd.Flags().StringSlice("groups", nil, "`names` or numbers, the primary first (default: the user's)")
+	groups := cmd.Flags().StringSlice("groups", nil, "`list` of names or numbers, the primary first (default: the user's)")
 	return s3Verb(cmd, s3KeyText, func(r *registry.Registry, _ []string) (registry.Key, error) {
 		if *name == "" {
 			return registry.Key{}, errors.New("say whose key it is, as in --user alice")

@@ -59,7 +59,7 @@ var (
 	punctuation = regexp.MustCompile(`[^\w -]`)
 	citedPage   = regexp.MustCompile(`(docs/[\w/-]+\.(md|sh|svg)(#[\w-]+)?)`)
 	citedSource = regexp.MustCompile("`(\\w[\\w/]*/[\\w-]+\\.(go|sh))`")
-	makeTarget  = regexp.MustCompile("(?:^|`)make ([a-z][a-z-]*)")
+	makeTarget  = regexp.MustCompile("(?:^|`)make ([a-z][a-z0-9-]*)")
 )
 
 // resolves reports whether target, a path from the root with an optional #anchor, exists.
@@ -121,7 +121,7 @@ func TestPagesCitedInCodeExist(t *testing.T) {
 }
 
 func TestMakeTargetsExist(t *testing.T) {
-	rules := captures(regexp.MustCompile(`(?m)^([a-z -]+):`), sources(t)["Makefile"])
+	rules := captures(regexp.MustCompile(`(?m)^([a-z0-9 -]+):`), sources(t)["Makefile"])
 	targets := strings.Fields(strings.Join(rules, " "))
 	for _, p := range manual(t) {
 		for _, l := range p.Lines {

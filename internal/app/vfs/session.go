@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/session"
+	"github.com/capstan-fs/capstan/internal/base/lean"
 	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/internal/shell/access"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
@@ -46,6 +47,21 @@ type Session struct {
 
 // Connect opens a session whose root is subdir, or else the path of the key.
 func Connect(ctx context.Context, e *connect.Env, name, subdir string) (*Session, error) {
+	return connectWith(ctx, e, name, subdir, 0)
+}
+
+// ConnectServer is Connect for a server of many users. No kernel keeps its inodes cached, so it does
+// that itself, with a share of the host's or cgroup's memory.
+func ConnectServer(ctx context.Context, e *connect.Env, name string) (*Session, error) {
+	const share, bytesPerInode, fewest, most = 16, 2 << 10, 8192, 1 << 18
+	available, err := lean.Available()
+	if err != nil {
+		e.Log.Debug().Err(err).Msg("size the cache of inodes")
+	}
+	return connectWith(ctx, e, name, "", int(min(max(available/share/bytesPerInode, fewest), most)))
+}
+
+func connectWith(ctx context.Context, e *connect.Env, name, subdir string, idleInodes int) (*Session, error) {
 	key := auth.IdentityOf(e.Net)
 	subdir, _, err := access.MountArgs(key, subdir, nil)
 	if err != nil {
@@ -59,7 +75,11 @@ func Connect(ctx context.Context, e *connect.Env, name, subdir string) (*Session
 	if err != nil {
 		return nil, err
 	}
-	config := func(mons *monc.Client) client.Config { return session.Config(e, mons, host+":"+name) }
+	config := func(mons *monc.Client) client.Config {
+		c := session.Config(e, mons, host+":"+name)
+		c.MaxIdle = idleInodes
+		return c
+	}
 	if s.Client, s.mons, err = session.Dial(ctx, e, config, nil); err != nil {
 		return nil, err
 	}

@@ -140,7 +140,7 @@ var Defs = []Def{
 	d("objecter_ops_open", Gauge, "mds mount", "Unanswered object operations."),
 	d("objecter_op_duration_seconds", Histogram, "mds mount", "Object operation latency."),
 
-	d("s3_requests_total", Counter, "s3", "S3 requests by operation, and by error code or OK.", "op", "code"),
+	d("s3_requests_total", Counter, "s3", "S3 requests by operation, and by code: OK, or an error such as InternalError.", "op", "code"),
 	d("s3_request_duration_seconds", Histogram, "s3", "Time until the response begins.", "op"),
 	d("s3_bytes_total", Counter, "s3", "Object data: received, sent, or copied to complete multipart uploads.", "direction"),
 	d("s3_sorted_names_total", Counter, "s3", "Directory entries read for listings."),

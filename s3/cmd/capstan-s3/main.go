@@ -53,7 +53,7 @@ func run(ctx context.Context, o *serving.Options) (err error) {
 	if err != nil {
 		return err
 	}
-	session, err := vfs.Connect(ctx, env, "s3 "+listener.Addr().String(), "")
+	session, err := vfs.ConnectServer(ctx, env, "s3 "+listener.Addr().String())
 	if err != nil {
 		return err
 	}

@@ -73,7 +73,8 @@ func measure(o options, cluster *rig.Cluster, p peer) (_ figures, err error) {
 	}
 	defer func() {
 		httpClient.CloseIdleConnections()
-		if err = errors.Join(err, s.Stop(syscall.SIGTERM)); s.mount != "" {
+		err = errors.Join(err, s.Stop(syscall.SIGTERM))
+		if s.mount != "" {
 			err = errors.Join(err, cluster.Unmount(s.mount))
 		}
 	}()
@@ -171,7 +172,8 @@ func (t trial) copiedBytes() (float64, error) {
 func (t trial) largeGet() error {
 	key := "/" + largeKey
 	if !t.peer.showsFiles {
-		if key = t.uploadedKey(); !t.only.MatchString("multipart") {
+		key = t.uploadedKey()
+		if !t.only.MatchString("multipart") {
 			return nil
 		}
 	}

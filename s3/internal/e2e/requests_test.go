@@ -135,7 +135,8 @@ func TestOddKeysSurviveEveryWay(t *testing.T) {
 			listed, all.Objects = append(listed, *o.Key), append(all.Objects, types.ObjectIdentifier{Key: o.Key})
 		}
 	}
-	if slices.Sort(keys); !slices.Equal(listed, keys) {
+	slices.Sort(keys)
+	if !slices.Equal(listed, keys) {
 		t.Errorf("listed %q, want %q", listed, keys)
 	}
 	_, err := b.DeleteObjects(t.Context(), &s3.DeleteObjectsInput{Bucket: b.name, Delete: &all})

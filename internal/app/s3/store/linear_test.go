@@ -51,7 +51,8 @@ func (f fixture) throughGateway(a access, etag *string) (result, error) {
 	switch {
 	case a.reads:
 		data, o, err := f.get(owner, contested)
-		if *etag = o.ETag; errors.Is(err, ErrNoKey) {
+		*etag = o.ETag
+		if errors.Is(err, ErrNoKey) {
 			return result{}, nil
 		}
 		return result{value: data}, err

@@ -144,7 +144,8 @@ func (b *Bucket) SetMeta(keyText string, meta Meta, tags map[string]string, chec
 			return err
 		}
 		r := recordOf(d)
-		if o = objectOf(keyText, d, r); check != nil {
+		o = objectOf(keyText, d, r)
+		if check != nil {
 			if err := check(&o); err != nil {
 				return err
 			}

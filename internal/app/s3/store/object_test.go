@@ -1,8 +1,10 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"strings"
 	"syscall"
@@ -10,6 +12,8 @@ import (
 	"testing/iotest"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/perm"
 )
 
 var large = strings.Repeat("0123456789abcde", 100_000)
@@ -134,5 +138,39 @@ func TestARecordFromAMountIsChecked(t *testing.T) {
 		if o := f.holds("k", "data"); o.ETag != want || o.Headers != nil || o.User != nil {
 			t.Errorf("%s gives %+v", forged, o)
 		}
+	}
+}
+
+func TestUploadsInheritFromTheirDirectory(t *testing.T) {
+	f := newFixture(t)
+	f.mkdir("shared", 0o777|fs.ModeSetgid)
+	acl := []byte{2, 0, 0, 0}
+	for _, e := range [][3]uint32{{1, 7, 0}, {2, 5, bob.UID}, {4, 0, 0}, {0x10, 5, 0}, {0x20, 0, 0}} { // tag, rights, id
+		acl = binary.LittleEndian.AppendUint64(acl, uint64(e[0]|e[1]<<16)|uint64(e[2])<<32)
+	}
+	f.must(unix.Setxattr(f.path("shared"), "system.posix_acl_default", acl, 0))
+	f.must(unix.Setxattr(f.path("shared"), "ceph.dir.layout", []byte("stripe_unit=1048576 object_size=1048576"), 0))
+	f.must(f.put(alice, "shared/a/small", "data"))
+	f.must(f.put(alice, "shared/b/large", large))
+	id := f.begin(alice, "shared/c/parts")
+	f.must(f.putPart(alice, "shared/c/parts", id, 1, "data"))
+	f.must(f.as(alice, func(b *Bucket) error {
+		_, err := b.Complete(Completion{Key: "shared/c/parts", ID: id, Parts: []PartRef{{1, md5Of("data")}}})
+		return err
+	}))
+	for _, key := range []string{"shared/a/small", "shared/b/large", "shared/c/parts"} {
+		f.must(f.getError(bob, key))
+		f.fails("a stranger reads "+key, f.getError(perm.Creds{UID: 70003, GID: 70003}, key), syscall.EACCES)
+		f.must(f.as(alice, func(b *Bucket) error {
+			n, err := b.resolve(key)
+			f.must(err)
+			file, err := b.c.Permissions(n.Ino)
+			f.must(err)
+			size, err := b.c.Client.Getxattr(b.c.K, n.Ino, "ceph.file.layout.object_size")
+			if file.GID != owner.GID || string(size) != "1048576" {
+				t.Errorf("%s has group %d and objects of %s bytes", key, file.GID, size)
+			}
+			return err
+		}))
 	}
 }
