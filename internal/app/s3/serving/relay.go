@@ -50,10 +50,10 @@ func relay(ctx context.Context, outer net.Conn, network msgr.Network) {
 	if _, err := outer.Write([]byte{0}); err != nil {
 		return
 	}
-	ended := make(chan error, 2)
+	ended := make(chan struct{}, 2)
 	pump := func(to, from net.Conn) {
-		_, err := io.Copy(to, from)
-		ended <- err
+		_, _ = io.Copy(to, from) // either way, both ends are closed next
+		ended <- struct{}{}
 	}
 	go pump(inner, outer)
 	go pump(outer, inner)
