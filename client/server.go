@@ -13,7 +13,7 @@ import (
 
 // This file has the calls for a server of another protocol, which needs more than POSIX offers.
 
-// Description is the state of an inode at one moment.
+// Description is what is current of an inode.
 type Description struct {
 	wire.Attr
 	Ino     wire.Ino  // in a snapshot, that of the live inode
@@ -31,7 +31,11 @@ func (c *Client) Describe(k *Caller, ino wire.Ino) (Description, error) {
 		if err == nil && !in.Knows(wire.MaskAll) {
 			err = c.requests.Fetch(o, in, wire.MaskAll)
 		}
-		return Description{Attr: in.Attr, Ino: in.Ino, TimeSeq: in.TimeSeq, Xattrs: in.Xattrs}, err
+		d := Description{Attr: in.Attr, Ino: in.Ino, TimeSeq: in.TimeSeq}
+		if err == nil { // that reply has them only if it brings their cap
+			d.Xattrs, err = c.requests.Xattrs(o, in)
+		}
+		return d, err
 	})
 }
 

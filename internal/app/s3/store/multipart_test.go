@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -185,4 +186,26 @@ func TestAbandonedUploadsAreRemoved(t *testing.T) {
 	}))
 	f.must(f.inUpload(alice, "recent", recent, (*Upload).Abort))
 	f.shows(disguised, disguised+"/data", "moved")
+}
+
+// The cap on a new part's xattrs can come and go while they are set.
+func TestConcurrentPartsAreAllFound(t *testing.T) {
+	const rounds, parts = 5, 128
+	f := newFixture(t)
+	for range rounds {
+		id := f.begin(owner, "k")
+		var senders errgroup.Group
+		senders.SetLimit(8)
+		for n := range int32(parts) {
+			senders.Go(func() error { return f.putPart(owner, "k", id, n+1, "x") })
+		}
+		f.must(senders.Wait())
+		f.must(f.inUpload(owner, "k", id, func(u *Upload) error {
+			found, _, err := u.Parts(0, MaxParts)
+			if len(found) != parts {
+				t.Errorf("found %d parts of %d", len(found), parts)
+			}
+			return errors.Join(err, u.Abort())
+		}))
+	}
 }
