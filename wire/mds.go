@@ -223,11 +223,14 @@ const (
 	OpClone // Ino = an empty file; Origins, Layout, Attr.Size, and the times and SetSparse of a setattr
 
 	OpSnapEdit // takes Request.Snap: Dir, ID, and Protect or Clone
+	// OpSnapGroup is OpSnapCreate with SnapRequest.Group. An older rank would ignore that field.
+	OpSnapGroup
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
-	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit"}
+	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit",
+	"snap-group"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -394,6 +397,9 @@ type Reply struct {
 	Held bool `wire:"optional,3"` // getattr: Request.HoldUs is granted
 
 	Snap *SnapReply `wire:"optional,3"`
+
+	// Private says of a granted lock that no other client has locked the file since this one last did.
+	Private bool `wire:"optional,4"`
 }
 
 // Attr is what stat shows.
@@ -565,6 +571,9 @@ type CapUpdate struct {
 
 	Stores    bool `wire:"optional,4"` // pages of a mapping have been written back
 	Undrained bool `wire:"optional,4"` // the client gives up all file caps, but dirty pages may remain
+	// Appended says that the flush has only the size and times of appends that are stored, and that more
+	// may follow. A rank could recover them from the objects (R1).
+	Appended bool `wire:"optional,4"`
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.
