@@ -26,6 +26,8 @@ var targets = map[string][]string{
 	"package-test":      {"integration/package_test.go", ".ci/systemd-test", ".ci/systemd-guest"},
 	"python-check":      {"python", ".ci/python-check"},
 	"python-test":       {"python", "integration/python_test.go", ".ci/python-test"},
+	"s3-churn":          {"integration/churn/op_s3.go"},
+	"s3-test":           {"s3", ".ci/s3-test"},
 	"scale-short":       {"integration/scale"},
 }
 
