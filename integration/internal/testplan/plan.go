@@ -13,7 +13,7 @@ const (
 	// QuickBudget bounds the cost of make test. Building takes the rest of its 8 minutes.
 	QuickBudget = 4 * time.Minute
 	// FixedBudget bounds the cost of what every CI run has, with the most expensive mode.
-	FixedBudget = 22*time.Minute + 10*time.Second
+	FixedBudget = 22 * time.Minute
 	// Budget is the cost to which a CI run is filled. Building and make check take the rest of
 	// its 40 minutes.
 	Budget = 32 * time.Minute
