@@ -34,14 +34,14 @@ func TestAShardIsAcknowledgedOnlyWithAllItsSteps(t *testing.T) {
 		w.osds[1].Step(&Event{Kind: EvPeer, Now: w.now, From: inst(0), Msg: put, Data: bytes.Clone(data), Sums: wire.SumBlocks(nil, data)})
 		w.run(1)
 		pg, name := shards.PG(1), shards.Name(ref)
-		if st, _ := w.stores[1].Stat(pg, name); st.Size != 1<<20 || len(answers) > 0 {
+		if st, _ := w.stores[1].Stat(pg, name); st.Size != 64<<10 || len(answers) > 0 {
 			t.Fatalf("the first step has written %d bytes; answers %v", st.Size, answers)
 		}
 		if deleted {
 			w.stores[1].Submit(&Txn{PG: pg, Objs: []ObjTxn{{Name: name, Remove: true}}}, func(error) {})
 		}
 		w.stuck[1] = false
-		for range 20 {
+		for range 80 {
 			w.run(1)
 			if len(answers) > 0 {
 				break

@@ -22,18 +22,17 @@ type steps struct {
 	total int
 }
 
-// bytes is the size of a step in which to write so many bytes in all.
+// bytes is the size of a step in which to write so many bytes in all. It tries sizes from the smallest
+// up, so that clients never wait for one that is far too large.
 func (s *steps) bytes(all int) int {
-	for k := stepSizes - 1; k > 0; k-- {
-		switch this, half := s.sizes[k], s.sizes[k-1]; {
-		case all < minStepBytes<<k:
-		case this.samples < stepSamples:
-			return minStepBytes << k
-		case half.samples >= stepSamples && float64(half.quickest) > worthHalving*float64(this.quickest):
+	for k := range stepSizes - 1 {
+		this, double := s.sizes[k], s.sizes[k+1]
+		tooSlow := double.samples >= stepSamples && float64(this.quickest) <= worthHalving*float64(double.quickest)
+		if this.samples < stepSamples || tooSlow || all < minStepBytes<<(k+1) {
 			return minStepBytes << k
 		}
 	}
-	return minStepBytes
+	return minStepBytes << (stepSizes - 1)
 }
 
 // wrote takes the time of a write, if it has one of the sizes.
