@@ -32,7 +32,7 @@ const (
 type request struct {
 	_       uint64 // aio_data
 	_       uint32 // aio_key
-	rwFlags uint32
+	_       uint32 // aio_rw_flags
 	opcode  uint16
 	_       int16 // aio_reqprio
 	fd      uint32
