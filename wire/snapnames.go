@@ -59,7 +59,10 @@ func ParseSnapGroupValue(value []byte) (name string, others []Ino, ok bool) {
 
 // Roots returns the directories of a create, or nil if they are too many or not distinct.
 func (r *SnapRequest) Roots() []Ino {
-	roots := append([]Ino{r.Dir}, r.Group...)
+	roots := []Ino{r.Dir}
+	if r.Group != nil {
+		roots = append(roots, r.Group.Others...)
+	}
 	if len(roots) > MaxSnapGroup || slices.Contains(roots, 0) {
 		return nil
 	}

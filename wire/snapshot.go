@@ -192,7 +192,13 @@ type SnapRequest struct {
 	Schedules bool `wire:"optional,4"` // in a listing: reply with those of the inodes after Other instead
 	Owners    bool `wire:"optional,4"` // in a read: include SnapSettings.Owners
 
-	Group []Ino `wire:"optional,4"` // in a create: more roots, of which all or none get the snapshot
+	Group *SnapGroup `wire:"optional,4"` // in a create
+}
+
+// SnapGroup has more roots for a create. All of them get the snapshot, or none.
+type SnapGroup struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Others   []Ino
 }
 
 // MaxSnapLeaseMs limits SnapRequest.LeaseMs.

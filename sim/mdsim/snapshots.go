@@ -78,7 +78,7 @@ func (w *World) changeSnapshots(c *client) {
 	r := &wire.SnapRequest{Dir: root}
 	for len(dirs) > 0 && w.dice(0.4) {
 		if other := dirs[w.rng.IntN(len(dirs))].ino; !slices.Contains(r.Roots(), other) {
-			r.Group = append(r.Group, other)
+			r.Group = &wire.SnapGroup{Others: append(r.Roots()[1:], other)}
 		}
 	}
 	w.takeSnapshots(c, r)
@@ -87,13 +87,13 @@ func (w *World) changeSnapshots(c *client) {
 // takeSnapshots completes and sends a request that has only its roots.
 func (w *World) takeSnapshots(c *client, r *wire.SnapRequest) {
 	s, code := &w.snaps, wire.OpSnapCreate
-	if len(r.Group) > 0 {
+	if r.Group != nil {
 		code = wire.OpSnapGroup
 	}
 	for _, root := range r.Roots() {
 		s.roots[root] = true
 	}
-	rec := c.note(record{op: wire.OpSnapCreate, ino: r.Dir, group: r.Group})
+	rec := c.note(record{op: wire.OpSnapCreate, ino: r.Dir, group: r.Roots()[1:]})
 	r.Name, r.Nonce = fmt.Sprint(rec.call), uint64(rec.call)
 	s.groups[r.Nonce] = len(r.Roots())
 	c.start(&wire.Request{Op: code, Snap: r}, rec, func(m *wire.Reply) {

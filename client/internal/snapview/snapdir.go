@@ -145,7 +145,7 @@ func (v *View) Create(o *op.Op, snapDir wire.Ino, name string) (inode.Entry, err
 // directories cached.
 func (v *View) CreateGroup(o *op.Op, snapDir wire.Ino, value []byte) error {
 	name, others, ok := wire.ParseSnapGroupValue(value)
-	r := wire.SnapRequest{Dir: Live(snapDir), Name: name, Nonce: v.nonce(o), Group: others}
+	r := wire.SnapRequest{Dir: Live(snapDir), Name: name, Nonce: v.nonce(o), Group: &wire.SnapGroup{Others: others}}
 	if !ok || r.Roots() == nil || slices.ContainsFunc(others, snapio.InSnapshot) {
 		return syscall.EINVAL
 	}
