@@ -153,7 +153,8 @@ func TestLongSecondEpochWaitsForNoServer(t *testing.T) {
 	}
 	mnt := c.Mount("--conf", key, "-o", "cache_dir="+cache)
 	within(t, 60, "a complete warmup", func() bool {
-		_, err := c.Run("warmup", mnt)
+		out, err := c.Run("warmup", mnt)
+		t.Log(out, err)
 		return err == nil
 	})
 	within(t, 60, "an epoch with dormant caps", func() bool { return epoch(mnt, files/4) })
