@@ -116,7 +116,9 @@ func hasQuota(e filetree.Entry) bool { return e.Quota != "" }
 // mayLackRoom accepts a restore that has refused to begin.
 func (t *turn) mayLackRoom(output string, quotas []string, want filetree.Tree) bool {
 	refused := strings.Contains(output, "there is no room for both") || strings.Contains(output, "the restored state exceeds")
-	if t.outOfSpace(output) && !formerState.MatchString(output) {
+	// The restore of a deleted directory saves no former state.
+	began := formerState.MatchString(output) || strings.Contains(output, "the copy is incomplete")
+	if t.outOfSpace(output) && !began {
 		return true
 	}
 	return refused && (t.harm.Full || mayExceedQuota(t.home.tree, quotas, bytesIn(want)))
