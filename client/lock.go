@@ -79,7 +79,7 @@ func (c *Client) AfterLock(k *Caller, f *File) error {
 	}
 	o := c.env.Begin(k)
 	defer o.End()
-	return c.kernel.AfterLock(o, f.h.Inode, c.locks.Handovers())
+	return c.kernel.AfterLock(o, f.h.Inode)
 }
 
 // BeforeUnlock makes lazy writes and stores to mappings visible to other hosts before an unlock.

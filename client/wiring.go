@@ -57,7 +57,7 @@ type kernelCache interface {
 	Read(o *op.Op, h *inode.Handle, r extent.Range, direct bool) ([]byte, error)
 	WriteFailed(o *op.Op, in *inode.Inode, r extent.Range)
 	BeforeFsync(o *op.Op, in *inode.Inode) error
-	AfterLock(o *op.Op, in *inode.Inode, handovers uint64) error
+	AfterLock(o *op.Op, in *inode.Inode) error
 	BeforeUnlock(o *op.Op) error
 }
 

@@ -57,27 +57,6 @@ func TestAnAppendersSizeSurvivesItsDeathAndTheRanks(t *testing.T) {
 	}
 }
 
-func TestALockIsPrivateUntilAnotherClientUsesTheFilesLocks(t *testing.T) {
-	w := newCapWorld(t)
-	c1, c2 := w.client("c1"), w.client("c2")
-	ino := c1.create("f", 0)
-	c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})
-	for i, step := range []struct {
-		c       *capClient
-		typ     wire.LockType
-		private bool
-	}{
-		{c1, wire.LockWrite, false}, {c1, wire.LockUnlock, false}, {c1, wire.LockWrite, true}, {c1, wire.LockUnlock, false},
-		{c2, wire.LockRead, false}, {c1, wire.LockRead, false}, {c1, wire.LockUnlock, false}, {c1, wire.LockRead, false},
-		{c1, wire.LockUnlock, false}, {c2, wire.LockUnlock, false}, {c2, wire.LockWrite, false}, {c2, wire.LockRead, true},
-	} {
-		rep := step.c.must(wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: wire.FileLock{Type: step.typ, Owner: 1, End: 9}})
-		if rep.Private != step.private {
-			t.Errorf("request %d: private is %v", i, rep.Private)
-		}
-	}
-}
-
 // An fsync may have left the size to the objects.
 func TestAResumedMountsSizeSurvivesTheRank(t *testing.T) {
 	w := newCapWorld(t)

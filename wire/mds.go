@@ -397,9 +397,6 @@ type Reply struct {
 	Held bool `wire:"optional,3"` // getattr: Request.HoldUs is granted
 
 	Snap *SnapReply `wire:"optional,3"`
-
-	// Private says of a granted lock that no other client has locked the file since this one last did.
-	Private bool `wire:"optional,4"`
 }
 
 // Attr is what stat shows.

@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"slices"
 
-	"sync/atomic"
-
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -29,8 +27,6 @@ type Locks struct {
 	// Drain returns when UnlockOwner has been called for every file of an inode that was closed before.
 	Drain func(wire.Ino)
 
-	handovers atomic.Uint64
-
 	coming map[*session.Session][]*move // changed by exclusive operations
 
 	mu      lock.Leaf
@@ -50,9 +46,6 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 	cl.OnReply = func(in *inode.Inode) {
 		l.forget(cl)
 		lk := cl.Req.Lock
-		if cl.Reply.Errno == 0 && lk.Type != wire.LockUnlock && !cl.Reply.Private {
-			l.handovers.Add(1)
-		}
 		switch granted := cl.Reply.Errno == 0; {
 		case in != nil && granted:
 			lk.Ticket = cl.Reply.Lock.Ticket
@@ -69,9 +62,6 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 	}
 	return cl
 }
-
-// Handovers counts the granted locks that another host may have held before.
-func (l *Locks) Handovers() uint64 { return l.handovers.Load() }
 
 // Set takes, changes or drops a lock. A signal ends a wait, and the rank is told so.
 func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {

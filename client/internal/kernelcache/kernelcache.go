@@ -95,11 +95,9 @@ type Cache struct {
 	pager    Pager
 
 	replies atomic.Uint64 // with timeouts of names, so far
-	// handovers is the count of the last AfterLock. The ends of files are refreshed for all that it covers.
-	handovers atomic.Uint64
-	bases     pagebase.Cache[*inode.Mapping]
-	shared    *inode.Set                     // open files that a file lock has to bring up to date
-	ends      map[*inode.Inode]*endRefreshes // changed by exclusive operations
+	bases   pagebase.Cache[*inode.Mapping]
+	shared  *inode.Set                     // open files that a file lock has to bring up to date
+	ends    map[*inode.Inode]*endRefreshes // changed by exclusive operations
 }
 
 // New returns a Cache without a notifier.

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"cmp"
-
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -56,27 +54,18 @@ func (c *Cache) sharedFiles(o *op.Op) (files []*inode.Inode) {
 }
 
 // AfterLock makes mappings and the ends of appended files current, all at once. It follows a granted lock.
-//
-// handovers counts the locks that have come from other hosts. Only such a lock orders this host's appends
-// after theirs. So until the count rises, a lock refreshes no end but that of its own file.
-func (c *Cache) AfterLock(o *op.Op, locked *inode.Inode, handovers uint64) (err error) {
+func (c *Cache) AfterLock(o *op.Op, locked *inode.Inode) (err error) {
 	files := c.sharedFiles(o)
 	if len(files) == 0 {
-		c.handovers.Store(handovers)
 		return nil
 	}
 	if locked.Use.Opens().Append == 0 && hasStaleSize(locked) && slices.Contains(files, locked) {
 		err = c.refreshSize(o, locked)
 	}
 	ends, drops := map[*inode.Inode]*endRefresh{}, map[*inode.Inode]*staleDrop{}
-	handedOver := c.handovers.Swap(handovers) != handovers
 	for _, in := range files {
-		switch begun := c.ends[in]; {
-		case in.Use.Opens().Append == 0:
-		case (handedOver || in == locked) && (hasStaleSize(in) || begun != nil):
+		if in.Use.Opens().Append > 0 && (hasStaleSize(in) || c.ends[in] != nil) {
 			ends[in] = c.refreshEnd(in)
-		case begun != nil:
-			ends[in] = cmp.Or(begun.next, begun.running)
 		}
 		if in.HasStalePages() {
 			drops[in] = c.dropStale(in)

@@ -61,8 +61,7 @@ type File struct {
 	Probing    bool  // the size is being recovered (R1)
 	ProbeAgain bool  // another writer was fenced meanwhile
 	Locks      *filelock.Table
-	LockIndex  int    // in the rank's list of files with locks
-	SoleLocker uint64 // the client that has made all lock requests since one that found no locks; or 0
+	LockIndex  int // in the rank's list of files with locks
 
 	remotes []*Dentry // the cached remote dentries that point to the inode
 }

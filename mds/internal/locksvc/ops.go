@@ -36,13 +36,7 @@ func (x setlk) Plan(q *request.Request) errno.Code {
 
 func (x setlk) Apply(q *request.Request) errno.Code {
 	defer x.countWork()
-	unlocked := table(q.In) == nil
 	t, client := x.ensureTable(q.In), q.Session.ID()
-	file := q.In.File()
-	private := file.SoleLocker == client
-	if !private {
-		file.SoleLocker = 0
-	}
 	if q.Lock.Type == wire.LockUnlock {
 		granted, full := t.Unlock(q.Lock, client)
 		if full {
@@ -63,10 +57,7 @@ func (x setlk) Apply(q *request.Request) errno.Code {
 	x.changed(q.In, granted, 0)
 	switch outcome {
 	case filelock.Granted:
-		if unlocked {
-			file.SoleLocker = client
-		}
-		rep := &wire.Reply{Tid: q.Tid, Lock: q.Lock, Private: private}
+		rep := &wire.Reply{Tid: q.Tid, Lock: q.Lock}
 		rep.Lock.Ticket = ticket
 		q.DependOn(&q.In.Stamp)
 		return q.Reply(rep)
