@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,12 +68,7 @@ func s3Verb[T any](cmd *cobra.Command, text func(T) string, run func(r *registry
 			if err != nil {
 				return err
 			}
-			if *asJSON {
-				return printJSON(cmd, result)
-			}
-			w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-			_, err = fmt.Fprintln(w, text(result))
-			return errors.Join(err, w.Flush())
+			return printResult(cmd, *asJSON, result, text)
 		})
 	}
 	return cmd

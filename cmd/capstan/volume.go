@@ -59,12 +59,7 @@ func volumeVerb[T any](cmd *cobra.Command, text func(T) string,
 		if err := errors.Join(err, m.Close()); err != nil {
 			return err
 		}
-		if *asJSON {
-			return printJSON(cmd, result)
-		}
-		w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		_, err = fmt.Fprintln(w, text(result))
-		return errors.Join(err, w.Flush())
+		return printResult(cmd, *asJSON, result, text)
 	}
 	return cmd
 }
@@ -297,4 +292,14 @@ func volumeKeyCmd() *cobra.Command {
 		}
 		return keyFile{File: *out}, c.Save(*out)
 	})
+}
+
+// printResult prints JSON, or else the result's text with its columns aligned.
+func printResult[T any](cmd *cobra.Command, asJSON bool, result T, text func(T) string) error {
+	if asJSON {
+		return printJSON(cmd, result)
+	}
+	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+	_, err := fmt.Fprintln(w, text(result))
+	return errors.Join(err, w.Flush())
 }
