@@ -87,3 +87,22 @@ func TestAResumedMountsSizeSurvivesTheRank(t *testing.T) {
 		t.Errorf("the size is %d", size)
 	}
 }
+
+// The cap that an appender declares between two turns does not show that a size is missing.
+func TestAnAppendersSizeSurvivesItsDeathDuringReconnect(t *testing.T) {
+	w := newCapWorld(t)
+	c1, c2, ino := appenders(w)
+	w.slowDisk = true
+	c1.appendTurn(ino, 30, true, c2)
+	c1.mute, c1.deaf, w.slowDisk = true, true, false
+	w.crash(6)
+	firstPart := c1.claims(map[wire.Ino]string{ino: "log"})
+	firstPart.Last, firstPart.Caps[0].Issued = false, caps.Pin
+	c1.send(0, firstPart)
+	c2.send(0, c2.claims(map[wire.Ino]string{ino: "log"}))
+	w.pass(60e9)
+	rep := w.client("c3").must(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile})
+	if size := rep.Target.Attr.Size; size != 30 {
+		t.Errorf("the size is %d; the next appender was told 30", size)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"math"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -115,6 +117,22 @@ func (c *Caps) EndRanges(in *cache.Inode) {
 		rec.MaxSize = 0
 	}
 	c.TrimRanges(in)
+}
+
+// lostWriter takes the place of a session in a range whose last flush will never come.
+const lostWriter = math.MaxUint64
+
+// ProbeRange recovers the size that s has left in its range. The session may live on, so the range is
+// journaled as that of a dead one. A successor of this rank then repeats the probe.
+func (c *Caps) ProbeRange(s *sessions.Session, in *cache.Inode) {
+	if !in.IsReg() || RangeEnd(in, s) == 0 {
+		return
+	}
+	ranges := slices.Clone(in.Rec.Ranges)
+	ranges[rangeIndex(in, s)].Session = lostWriter
+	in.Rec.Ranges = ranges
+	c.Updates.SubmitInode(in)
+	c.Sizes.probe(in)
 }
 
 func (d *Deps) extend(in *cache.Inode, size uint64) {

@@ -3,8 +3,6 @@ package issuer
 import (
 	"slices"
 
-	"math"
-
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -63,18 +61,9 @@ func (c *Caps) Shed(s *sessions.Session, m *wire.SessionResume) {
 	})
 }
 
-// deadProcess takes the place of a session in the ranges of its process that has crashed.
-const deadProcess = math.MaxUint64
-
-// probeAfterCrash recovers the size of a file that the last process could write. The session lives on,
-// so the range is journaled as that of a dead one. A successor of this rank then repeats the probe.
+// probeAfterCrash recovers the size of a file that the last process could write.
 func (c *Caps) probeAfterCrash(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.SessionResume) {
-	if m.Clean || !in.IsReg() || rec.MaxSize == 0 || RangeEnd(in, s) == 0 {
-		return
+	if !m.Clean && rec.MaxSize != 0 {
+		c.ProbeRange(s, in)
 	}
-	ranges := slices.Clone(in.Rec.Ranges)
-	ranges[rangeIndex(in, s)].Session = deadProcess
-	in.Rec.Ranges = ranges
-	c.Updates.SubmitInode(in)
-	c.Sizes.probe(in)
 }

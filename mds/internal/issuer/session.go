@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"
@@ -75,8 +76,10 @@ func (c *Caps) seize(s *sessions.Session, rec *caps.Record, bits caps.Bits) {
 
 // Fence takes back sessions.FencedCaps, and recovers the sizes of the files that s was writing.
 func (c *Caps) Fence(s *sessions.Session) {
+	// Until client replay has ended, a range that looks unused may bound a flush that was lost.
+	recovering := c.Env.State < clustermap.RankActive
 	c.each(s, func(in *cache.Inode, rec *caps.Record) {
-		if in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
+		if in.IsReg() && (rec.MaxSize != 0 || recovering) && RangeEnd(in, s) != 0 {
 			c.Sizes.probe(in)
 		}
 		if Delegate(in) == rec {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"maps"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -129,7 +131,27 @@ func (r *Recovery) Continue() {
 			}
 		}
 	}
+	r.probeDroppedFlushes()
 	r.activate()
+}
+
+// probeDroppedFlushes recovers the sizes that evicted sessions had resent. An fsync may rest on them,
+// and a fence probes only the files on which its session has a cap.
+func (r *Recovery) probeDroppedFlushes() {
+	byID := func(a, b *sessions.Session) int { return cmp.Compare(a.ID(), b.ID()) }
+	for _, s := range slices.SortedFunc(maps.Keys(r.clients), byID) {
+		r.Env.Work(len(r.clients[s].resent))
+		for _, m := range r.clients[s].resent {
+			flush, isFlush := m.(*wire.CapUpdate)
+			if !isFlush {
+				continue
+			}
+			if in := r.cached(flush.Ino); in != nil && in.Primary() != nil && in.Caps.Get(s.ID()) == nil {
+				r.Caps.ProbeRange(s, in)
+				r.Caps.Refresh(in)
+			}
+		}
+	}
 }
 
 // replayRequest runs a request at the time that its early reply showed.

@@ -118,3 +118,27 @@ func TestDeclaredCapsNeedARangeAndMustNotConflict(t *testing.T) {
 		t.Errorf("caps %v and %v, reader %v", with.Caps.Get(1), without.Caps.Get(1), f.b.State())
 	}
 }
+
+// prober finds 100 bytes in every file.
+type prober struct{ issuer.Host }
+
+func (prober) ProbeSize(_ *cache.Inode, _ uint64, done func(uint64)) { done(100) }
+func (prober) Resized(*cache.Inode, uint64)                          {}
+func (prober) Released(*cache.Inode)                                 {}
+
+// The session has no cap on the file, so its fence starts no probe.
+func TestAFlushThatClientReplayDropsIsReplacedByAProbe(t *testing.T) {
+	f := newFixture()
+	f.Caps.Host = prober{f.Caps.Host}
+	file := f.Add(f.Root, "file", record.ModeReg)
+	issuer.InitRange(file, f.b, caps.FileWr)
+	f.r.Hold(f.a, &wire.Request{Op: wire.OpUnlink, Tid: 2, Flags: wire.ReqReplay})
+	f.r.Intercept(f.b, &wire.CapUpdate{Ino: file.Ino(), Dirty: caps.FileWr, FlushTid: 1, Replay: true})
+	f.reconnect(f.a)
+	f.reconnect(f.b)
+	f.Sessions.Evict(f.b, "its mount has died")
+	f.done()
+	if !f.Env.Active() || file.Rec.Size != 100 {
+		t.Errorf("rank %v, size %d", f.Env.State, file.Rec.Size)
+	}
+}
