@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	trimsPerPG = 8 // in flight
+	trimsPerPG = 2 // in flight; a durable write on the same OSD waits behind them
 	minPGs     = 4 // visited at a time; there are more in a larger cluster
 	maxPGs     = 256
 )
