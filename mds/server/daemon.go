@@ -269,7 +269,8 @@ func (d *Daemon) Stop(ctx context.Context) error {
 	d.mu.Lock()
 	clean := !d.ended
 	d.stopping = true
-	if clean && d.rank != nil {
+	replaying := d.rank != nil && d.state == clustermap.RankReplay
+	if clean && d.rank != nil && !replaying {
 		d.step(mds.Event{Kind: mds.Stop})
 	}
 	touched := d.takeTouched()
@@ -277,7 +278,10 @@ func (d *Daemon) Stop(ctx context.Context) error {
 	d.mu.Unlock()
 	flush(touched, nil)
 	var err error
-	if clean {
+	if clean && replaying { // it has nothing to flush, and its successor replays the same journal
+		d.silence()
+		d.sayEnded(ctx)
+	} else if clean {
 		if has {
 			select {
 			case <-d.stopped:

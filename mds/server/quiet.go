@@ -41,9 +41,16 @@ func (d *Daemon) stopWhileQuiet(ctx context.Context) bool {
 	waits := holds && in.LeaseWait && (d.assigned == 0 || d.isQuiet(now()))
 	d.mu.Unlock()
 	if waits {
-		if _, err := d.mon.Call(ctx, &wire.DaemonEnded{Instance: d.self.Instance}); err != nil {
-			d.log.Warn().Err(err).Msg("the monitors did not hear of the stop")
-		}
+		d.sayEnded(ctx)
 	}
 	return waits
+}
+
+// sayEnded reports a stop as a crash, so that a successor begins at once.
+func (d *Daemon) sayEnded(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	if _, err := d.mon.Call(ctx, &wire.DaemonEnded{Instance: d.self.Instance}); err != nil {
+		d.log.Warn().Err(err).Msg("the monitors did not hear of the stop")
+	}
 }

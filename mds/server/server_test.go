@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"errors"
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/server"
@@ -18,6 +19,7 @@ import (
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 	"github.com/capstan-fs/capstan/osd/server/store"
 	"github.com/capstan-fs/capstan/wire"
+	"io"
 )
 
 // world is a monitor and an OSD over a memory network; metadata daemons come and go.
@@ -26,6 +28,7 @@ type world struct {
 	net msgr.Network
 	log zerolog.Logger
 	d   *server.Daemon
+	osd io.Closer
 }
 
 var cluster = wire.UUID{7}
@@ -47,6 +50,7 @@ func newWorld(t *testing.T) *world {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { o.Close() })
+	w.osd = o
 	return w
 }
 
@@ -237,4 +241,23 @@ func TestRestart(t *testing.T) {
 	}
 	c.open()
 	c.ask(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "e"})
+}
+
+// A rank that still replays has nothing to flush, so its stop must neither wait nor fail.
+func TestStopDuringReplayIsClean(t *testing.T) {
+	w := newWorld(t)
+	first := w.mds()
+	w.session(21).open()
+	if err := errors.Join(first.Close(), w.osd.Close()); err != nil {
+		t.Fatal(err)
+	}
+	d := w.mds()
+	for deadline := time.Now().Add(time.Minute); d.State() != clustermap.RankReplay; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("the rank is %v", d.State())
+		}
+	}
+	if err := d.Close(); err != nil {
+		t.Error(err)
+	}
 }
