@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+	"maps"
 )
 
 // touch makes files that hold their names.
@@ -66,6 +67,26 @@ func TestDeleteMakesTheTreesEqual(t *testing.T) {
 	}
 	treetest.Same(t, src, dst)
 	expectFiles(t, outside, "private")
+}
+
+func TestVerifyWithDeleteFindsSurplusEntries(t *testing.T) {
+	src, dst := trees(t)
+	touch(t, src, "a/file")
+	touch(t, dst, "a/file", "a/extra", "a/old.o", "gone/deep/file", "stays/kept.o")
+	got := map[string]string{}
+	c := &Copy{Source: src, Destination: dst, Jobs: 2, Delete: true, Exclude: []string{"*.o"}}
+	c.OnFailure = func(path string, err error) {
+		if errors.Is(err, errSurplus) {
+			got[path] = err.Error()
+		}
+	}
+	r, err := c.begin(t.Context())
+	must(t, err)
+	defer r.roots.close()
+	must(t, (&verifier{run: r}).verifyTree())
+	if paths := slices.Sorted(maps.Keys(got)); !slices.Equal(paths, []string{"a/extra", "gone/deep/file"}) {
+		t.Errorf("it has reported %q", paths)
+	}
 }
 
 func TestExcludedEntriesAreNeitherCopiedNorDeleted(t *testing.T) {

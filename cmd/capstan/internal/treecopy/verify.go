@@ -48,6 +48,8 @@ func compareLayout(dst *node, layout string) (differs string, err error) {
 	return differs, inDestination(err)
 }
 
+var errSurplus = errors.New("verify: the source has no such entry")
+
 // verifier is the last walk. It changes nothing.
 type verifier struct {
 	*run
@@ -61,13 +63,16 @@ func (v *verifier) verifyTree() error {
 	}
 	defer root.src.Close()
 	if root.single == "" {
-		v.check(root, "", v.conclude(v.compareDir(root)))
+		v.check(root, "", v.verifyDir(root))
 	}
 	walk(v.run, v, root)
 	return errors.Join(v.ctx.Err(), v.hardLinks.firsts.close())
 }
 
 func (v *verifier) visit(j *job, d *dir, e entry) (sub *dir, err error) {
+	if e.Kind == surplusKind {
+		return v.findSurplus(d, e.Name)
+	}
 	src, err := d.src.Open(e.Name, unix.O_PATH)
 	if err != nil {
 		return nil, v.conclude("", inSource(err))
@@ -104,10 +109,37 @@ func (v *verifier) visit(j *job, d *dir, e entry) (sub *dir, err error) {
 	if err := src.MakeReadable(); err != nil {
 		return nil, v.conclude("", inSource(err))
 	}
-	return sub, v.conclude(v.compareDir(sub))
+	return sub, v.verifyDir(sub)
 }
 
-func (*verifier) leave(*dir) error { return nil }
+func (v *verifier) verifyDir(d *dir) error {
+	err := v.conclude(v.compareDir(d))
+	if v.Delete {
+		err = errors.Join(err, d.listSurplus())
+	}
+	return err
+}
+
+// findSurplus checks an entry of the destination. A directory that the source lacks may stay for the
+// sake of excluded entries, so it is walked.
+func (v *verifier) findSurplus(d *dir, name string) (*dir, error) {
+	if lacks, err := d.lacks(name); !lacks {
+		return nil, err
+	}
+	old, sub, err := v.openSurplus(d, name)
+	if old != nil && sub == nil {
+		old.Close()
+		return nil, errSurplus
+	}
+	return sub, err
+}
+
+func (*verifier) leave(d *dir) error {
+	if d.src == nil && !d.stays.Load() {
+		return errSurplus
+	}
+	return nil
+}
 
 func (v *verifier) conclude(differs string, err error) error {
 	switch {
