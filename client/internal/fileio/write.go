@@ -118,6 +118,7 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		f.Data.Cancel(room)
 		return false, f.Data.AwaitProgress(o, in)
 	}
+	f.announceOverwrite(in, r)
 	in.Use.NoteWrite(f.Env.Now())
 	if !appends && f.Data.Budget.Max > 0 && in.Use.Stride.Wrote(r, buffers) {
 		f.Caps.Update(in)

@@ -45,6 +45,14 @@ func (h *Handle) BecomeAppending() {
 	}
 }
 
+// BecomeReadOnly ends the writing through a handle that no kernel has. The inode's counts follow.
+func (h *Handle) BecomeReadOnly() {
+	was := h.Opens()
+	h.Read, h.Write, h.Append, h.Lazy = true, false, false, false
+	h.Inode.Use.Open(h.Opens())
+	h.Inode.Use.Close(was)
+}
+
 // BecomeLazy makes a handle for writing lazy, and reports whether it was not before.
 func (h *Handle) BecomeLazy() bool {
 	if !h.Write || h.Lazy {

@@ -173,6 +173,28 @@ func (z *Sizes) claimForWriter(in *cache.Inode) {
 	}
 }
 
+// recoverMtime shows that the data may have changed. A dead writer need not have written anything, so
+// a time that was set by hand stays unless the file has grown. TimeSeq then rises in its place.
+func (z *Sizes) recoverMtime(in *cache.Inode, size uint64) {
+	v := &in.Rec
+	explicit := v.TimeSeq > 0 && v.Mtime != v.Ctime
+	written := size > v.Size || !explicit && slices.ContainsFunc(v.Ranges, z.orphaned)
+	if written && v.Mtime.Before(z.Env.Wall) {
+		v.Mtime = z.Env.Wall
+	} else {
+		v.TimeSeq++
+	}
+}
+
+// probeMapping follows the death of a client without Fw. It may have written back mapped pages, whose
+// time it could only have flushed with that cap.
+func (z *Sizes) probeMapping(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
+	if in.IsReg() && rec.Mapped && KnowsSnapshots(s) {
+		PruneRanges(in) // an unused one would move the mtime
+		z.probe(in)
+	}
+}
+
 func (z *Sizes) probe(in *cache.Inode) {
 	f := in.EnsureFile()
 	// A writer that was fenced during a probe may have written to objects that it had passed.
@@ -197,11 +219,7 @@ func (z *Sizes) probe(in *cache.Inode) {
 			z.Cache.Unpin(in)
 			return
 		}
-		// The writer may have closed the file long ago, so a time that was set by hand stays unless
-		// the file has grown.
-		if explicit := in.Rec.TimeSeq > 0 && in.Rec.Mtime != in.Rec.Ctime; !explicit || size > in.Rec.Size {
-			in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, z.Env.Wall)
-		}
+		z.recoverMtime(in, size)
 		if in.Rec.TruncSeq == truncSeq {
 			in.Rec.Sparse = in.Rec.Sparse || size > in.Rec.Size // the writer may have left holes
 			z.extend(in, size)

@@ -69,7 +69,11 @@ const deadProcess = math.MaxUint64
 // probeAfterCrash recovers the size of a file that the last process could write. The session lives on,
 // so the range is journaled as that of a dead one. A successor of this rank then repeats the probe.
 func (c *Caps) probeAfterCrash(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.SessionResume) {
-	if m.Clean || !in.IsReg() || rec.MaxSize == 0 || RangeEnd(in, s) == 0 {
+	if m.Clean || !in.IsReg() {
+		return
+	}
+	if rec.MaxSize == 0 || RangeEnd(in, s) == 0 {
+		c.Sizes.probeMapping(s, in, rec)
 		return
 	}
 	ranges := slices.Clone(in.Rec.Ranges)

@@ -78,6 +78,8 @@ func (c *Caps) Fence(s *sessions.Session) {
 	c.each(s, func(in *cache.Inode, rec *caps.Record) {
 		if in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
 			c.Sizes.probe(in)
+		} else {
+			c.Sizes.probeMapping(s, in, rec)
 		}
 		if Delegate(in) == rec {
 			c.Sessions.Claim(c.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Entries)

@@ -66,7 +66,7 @@ func (d *draft) place() client.ExpectedName {
 // seal records what the draft holds, and makes it durable.
 func (d *draft) seal(keyText string, r record, tags map[string]string) (Object, error) {
 	c, ino := d.b.c, d.file.Ino()
-	// When a writer dies, its rank moves the mtime of its last files, unless that was set explicitly.
+	// The last part may have been written days ago.
 	mtime := client.SetAttr{Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: wire.TimeOf(time.Now())}}
 	if _, err := c.Client.Setattr(c.K, ino, mtime); err != nil {
 		return Object{}, err
@@ -86,7 +86,7 @@ func (d *draft) seal(keyText string, r record, tags map[string]string) (Object, 
 	}
 	o := objectOf(keyText, described, r)
 	o.Tags = tags
-	return o, c.Client.Fsync(c.K, d.file)
+	return o, c.Client.FinishWriting(c.K, d.file) // or the gateway's death would void the stamp
 }
 
 // moveTo renames the draft, which must be durable.
