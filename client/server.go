@@ -17,7 +17,7 @@ import (
 type Description struct {
 	wire.Attr
 	Ino     wire.Ino  // in a snapshot, that of the live inode
-	TimeSeq uint32    // rises whenever a time is set, so an mtime that was put back still shows
+	TimeSeq uint32    // shows the changes that mtime does not; see wire.Contents
 	Xattrs  []wire.KV // must not be changed
 }
 
@@ -58,6 +58,10 @@ type ExpectedName struct {
 	Dir  wire.Ino
 	Name string
 	Ino  *wire.Ino // 0: the name must be absent; nil: anything
+
+	// Contents, unless nil, are those of a file that is to be removed or replaced. A rank before
+	// version 0.4.0 ignores them.
+	Contents *wire.Contents
 }
 
 // RenameIf is Rename, but fails with ECANCELED unless both names are as expected when the rank runs

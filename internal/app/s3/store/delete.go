@@ -47,10 +47,11 @@ func (b *Bucket) unlink(k key, cond Condition) error {
 	if err := b.c.MayRemove(dir.Ino, n.Ino); err != nil {
 		return err
 	}
-	if err := b.evaluate(cond, k, n); err != nil {
+	checked, err := b.evaluate(cond, k, n)
+	if err != nil {
 		return err
 	}
-	name, err := b.expect(dir, k.name, n, cond)
+	name, err := b.expect(dir, k.name, checked, cond)
 	if err == nil {
 		err = b.c.Client.RemoveIf(b.c.K, name, false)
 	}

@@ -45,7 +45,7 @@ func (b *Bucket) mark(dir *vfs.Node, k key, meta Meta, tags map[string]string, c
 	} else if len(missing) > 0 || now.Ino != dir.Ino {
 		return Object{}, errRaced
 	}
-	if err := b.evaluate(cond, k, dir); err != nil {
+	if _, err := b.evaluate(cond, k, dir); err != nil {
 		return Object{}, err
 	}
 	d, err := b.c.Client.Describe(b.c.K, dir.Ino)
@@ -71,7 +71,7 @@ func (b *Bucket) deleteMarker(k key, cond Condition) error {
 		return err
 	}
 	defer unlock()
-	if err := b.evaluate(cond, k, dir); err != nil {
+	if _, err := b.evaluate(cond, k, dir); err != nil {
 		return err
 	}
 	d, err := b.c.Client.Describe(b.c.K, dir.Ino)

@@ -30,7 +30,8 @@ type Object struct {
 	Checksum Checksum // zero unless the contents are those of an upload
 	Parts    []Run    // likewise, of a multipart upload
 
-	upload string
+	upload   string
+	contents wire.Contents
 }
 
 // describe returns ErrNoKey unless n is the object of that key. Of a file that the user may not read,
@@ -60,7 +61,8 @@ func (b *Bucket) describe(keyText string, n *vfs.Node) (Object, error) {
 
 func objectOf(keyText string, d client.Description, r record) Object {
 	o := Object{Key: keyText, Size: int64(d.Size), Modified: timeOf(d.Mtime), UID: d.UID, Meta: r.Meta,
-		ETag: r.Content.ETag, Checksum: r.Content.Checksum, Parts: r.Content.Parts, upload: r.Content.Upload}
+		ETag: r.Content.ETag, Checksum: r.Content.Checksum, Parts: r.Content.Parts, upload: r.Content.Upload,
+		contents: wire.Contents{Size: d.Size, Mtime: d.Mtime, TimeSeq: d.TimeSeq}}
 	if !decodeXattr(d, tagsXattr, &o.Tags) {
 		o.Tags = nil
 	}

@@ -10,7 +10,8 @@ import (
 )
 
 // Condition refuses a change by returning an error. current is nil if the key has no object. The
-// change takes effect only while the key still has the file that passed (GW3). Nil always passes.
+// change takes effect only while the key still has the file and the contents that passed (GW3). Nil
+// always passes.
 type Condition func(current *Object) error
 
 // Put stores an object durably, or changes nothing.
@@ -93,44 +94,54 @@ func (b *Bucket) draftFor(k key, named bool, cond Condition) (d *draft, err erro
 	return d, err
 }
 
-// replaced returns what has k's name in dir, or nil, if the user may replace it and cond passes.
-func (b *Bucket) replaced(dir *vfs.Node, k key, cond Condition) (*vfs.Node, error) {
+// occupant is what had the name of a key when it was checked.
+type occupant struct {
+	node     *vfs.Node      // nil: nothing
+	contents *wire.Contents // of a regular file that has passed a condition
+}
+
+// replaced returns what has k's name in dir, if the user may replace it and cond passes.
+func (b *Bucket) replaced(dir *vfs.Node, k key, cond Condition) (occupant, error) {
 	old, err := b.c.Lookup(vfs.Place{Dir: dir, Name: k.name})
 	switch {
 	case err != nil:
-		return nil, err
+		return occupant{}, err
 	case old == nil && cond != nil:
-		return nil, cond(nil)
+		return occupant{}, cond(nil)
 	case old == nil:
-		return nil, nil
+		return occupant{}, nil
 	case old.IsDir():
-		return nil, ErrIsDir
+		return occupant{}, ErrIsDir
 	}
 	if err := b.c.MayRemove(dir.Ino, old.Ino); err != nil {
-		return nil, err
+		return occupant{}, err
 	}
-	return old, b.evaluate(cond, k, old)
+	return b.evaluate(cond, k, old)
 }
 
-// evaluate applies cond to the entry n of k, which may be a symbolic link.
-func (b *Bucket) evaluate(cond Condition, k key, n *vfs.Node) (err error) {
+// evaluate applies cond to the entry n of k. If that is a symbolic link, its target stays anyway.
+func (b *Bucket) evaluate(cond Condition, k key, n *vfs.Node) (checked occupant, err error) {
+	checked.node = n
 	if cond == nil {
-		return nil
+		return checked, nil
 	}
+	target := n
 	if n.IsLink() {
-		n, err = b.resolve(k.text)
+		target, err = b.resolve(k.text)
 	}
 	var o Object
 	if err == nil {
-		o, err = b.describe(k.text, n)
+		o, err = b.describe(k.text, target)
 	}
 	switch {
 	case errors.Is(err, ErrNoKey):
-		return cond(nil)
+		return checked, cond(nil)
 	case err != nil:
-		return err
+		return checked, err
+	case n.Type == syscall.S_IFREG:
+		checked.contents = &o.contents
 	}
-	return cond(&o)
+	return checked, cond(&o)
 }
 
 // publish gives a sealed draft its key. After an error the caller prunes the directories.
@@ -147,8 +158,8 @@ func (b *Bucket) publish(d *draft, k key, cond Condition) error {
 		if err != nil {
 			return err
 		}
-		if old != nil && old.Type == syscall.S_IFREG {
-			if err := d.keepPrivate(old); err != nil {
+		if old.node != nil && old.node.Type == syscall.S_IFREG {
+			if err := d.keepPrivate(old.node); err != nil {
 				return err
 			}
 		}
@@ -169,13 +180,13 @@ func (b *Bucket) publish(d *draft, k key, cond Condition) error {
 
 // expect names the inode on which a condition or the sticky bit was checked, for the rank to compare.
 // Otherwise any will do, and concurrent writers need not repeat.
-func (b *Bucket) expect(dir *vfs.Node, name string, checked *vfs.Node, cond Condition) (client.ExpectedName, error) {
-	expected := client.ExpectedName{Dir: dir.Ino, Name: name}
+func (b *Bucket) expect(dir *vfs.Node, name string, checked occupant, cond Condition) (client.ExpectedName, error) {
+	expected := client.ExpectedName{Dir: dir.Ino, Name: name, Contents: checked.contents}
 	f, err := b.c.Permissions(dir.Ino)
 	if cond != nil || f.Mode&syscall.S_ISVTX != 0 {
 		expected.Ino = new(wire.Ino)
-		if checked != nil {
-			*expected.Ino = checked.Ino
+		if checked.node != nil {
+			*expected.Ino = checked.node.Ino
 		}
 	}
 	return expected, err

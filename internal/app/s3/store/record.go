@@ -52,7 +52,7 @@ type Run struct {
 	Count int32 `json:"count"`
 }
 
-// stamp identifies the contents of a file (GW4). A write moves mtime, and setting mtime back raises TimeSeq.
+// stamp identifies the contents of a file (GW4). See wire.Contents.
 type stamp struct {
 	Ino     wire.Ino `json:"ino"`
 	Size    uint64   `json:"size"`
