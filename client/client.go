@@ -57,6 +57,7 @@ type Config struct {
 	Now func() int64 // nil: CLOCK_BOOTTIME in ns; scenes bring their own
 
 	Identity *wire.Identity // of the key with which Cluster dials; nil: none
+	Volume   string         // whose rate limit applies, if there is no key to tell
 }
 
 func (cfg *Config) setDefaults() {

@@ -26,6 +26,9 @@ func newPacer(c *Client) *pace.Pacer {
 	if cluster, ok := c.cfg.Cluster.(*netCluster); ok {
 		p.Monitors = cluster.cfg.Maps
 	}
+	if c.cfg.Identity == nil && c.cfg.Volume != "" {
+		p.Join(wire.VolumeSubject(c.cfg.Volume))
+	}
 	p.SetRoot("/")
 	return p
 }

@@ -57,6 +57,9 @@ func takeOver(cmd *cobra.Command, f *confFlags, dir string, o mount.Options, for
 	if err := os.Setenv(mount.HostEnv, old.Host); err != nil {
 		return err
 	}
+	if err := os.Setenv(mount.VolumeEnv, cmp.Or(old.Volume, os.Getenv(mount.VolumeEnv))); err != nil {
+		return err
+	}
 	from, err := mount.RequestTakeover(dir)
 	if err != nil {
 		return err

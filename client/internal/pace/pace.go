@@ -75,9 +75,12 @@ type meter struct {
 }
 
 // SetRoot selects the limits by the directory that the client has mounted.
-func (p *Pacer) SetRoot(root string) {
+func (p *Pacer) SetRoot(root string) { p.Join(wire.RateSubjects(p.Key, path.Join("/", root))...) }
+
+// Join puts the client under the limits of further subjects.
+func (p *Pacer) Join(subjects ...wire.RateSubject) {
 	p.mu.Lock()
-	for _, s := range wire.RateSubjects(p.Key, path.Join("/", root)) {
+	for _, s := range subjects {
 		if !slices.ContainsFunc(p.accounts, func(a *account) bool { return a.subject == s }) {
 			p.accounts = append(p.accounts, &account{subject: s})
 		}

@@ -106,7 +106,7 @@ func (n *node) runMount(ctx context.Context, r *record, flags ...string) error {
 	}
 	cmd := n.host.Command(append([]string{"mount", r.Staging}, flags...)...)
 	cmd.Stdin = lock
-	cmd.Env = append(cmd.Env, "CAPSTAN_SESSION_HOST="+sessionHost(r.id, n.id))
+	cmd.Env = append(cmd.Env, "CAPSTAN_SESSION_HOST="+sessionHost(r.id, n.id), mount.VolumeEnv+"="+r.id)
 	if n.cacheSecret != "" {
 		mac := hmac.New(sha256.New, []byte(n.cacheSecret))
 		mac.Write([]byte("disk cache of " + r.id))

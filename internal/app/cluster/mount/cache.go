@@ -73,6 +73,7 @@ func (c Cache) checkOutside(mountpoint string) error {
 // clientConfig is that of the mount's client.
 func (s *Spec) clientConfig(e *connect.Env, mons *monc.Client) client.Config {
 	cfg := session.Config(e, mons, sessionHost()+":"+s.Mountpoint)
+	cfg.Volume = os.Getenv(VolumeEnv)
 	secret := []byte(os.Getenv(CacheSecretEnv))
 	if len(secret) == 0 {
 		secret = auth.DerivedSecret(e.Net, "disk cache")

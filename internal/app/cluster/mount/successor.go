@@ -28,6 +28,10 @@ import (
 // HostEnv names the environment variable that replaces the host name in a mount's session.
 const HostEnv = "CAPSTAN_SESSION_HOST"
 
+// VolumeEnv names the variable that says which volume a mount serves, for its rate limit. The CSI driver
+// sets it. In a cluster without keys, nothing else tells that of an adopted volume.
+const VolumeEnv = "CAPSTAN_VOLUME"
+
 // Spec is how the process of a mount is started. Paths are absolute.
 type Spec struct {
 	Mountpoint string   `json:"mountpoint"`
@@ -38,6 +42,7 @@ type Spec struct {
 	Flags      []string `json:"flags"` // settings, as --name=value
 	Log        string   `json:"log"`   // empty: it does not log to a file
 	Host       string   `json:"host"`
+	Volume     string   `json:"volume,omitempty"` // see VolumeEnv
 	Cache      Cache    `json:"cache,omitzero"`
 
 	Startup Startup `json:"-"` // Args leaves it out, because a successor needs none
@@ -60,7 +65,7 @@ func (s *Spec) Args(extra ...string) []string {
 
 // succession completes s with what only the running process knows.
 func (s *Spec) succession(state *mountstate.State) *fuse.Succession {
-	s.Host, s.Log = sessionHost(), ""
+	s.Host, s.Volume, s.Log = sessionHost(), os.Getenv(VolumeEnv), ""
 	if info, err := os.Stderr.Stat(); err == nil && info.Mode().IsRegular() {
 		if path, err := os.Readlink("/proc/self/fd/2"); err == nil {
 			s.Log = strings.TrimSuffix(path, " (deleted)")
