@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/repair"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/shares"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
@@ -38,6 +39,7 @@ func healthCmd() *cobra.Command {
 				sayMissing(cmd, err)
 				return exitError(3)
 			}
+			shares.Check(cmd.Context(), env, h)
 			repair.FindPaths(cmd.Context(), env, h.Damaged)
 			if asJSON {
 				err = printJSON(cmd, h)

@@ -44,6 +44,7 @@ var appOrder = []string{
 	"cluster/mount vfs",
 	"capstanfs s3/registry s3/serving scratch volume",
 	"s3/store",
+	"shares",
 	"cluster/daemon",
 	"cluster/demo",
 }

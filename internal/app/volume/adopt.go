@@ -139,6 +139,17 @@ func (t *tree) checkRankKnowsRefs(ref wire.SnapRef) error {
 
 // describeAdopted adds the usage, or else the problem.
 func (t *tree) describeAdopted(info Info) (Info, error) {
+	info, err := t.locateAdopted(info)
+	if _, ofSnapshot := wire.ParseSnapRef(info.Path); err != nil || info.Problem != "" || ofSnapshot {
+		return info, err
+	}
+	limit, used, err := t.Quota(t.caller(), info.Dir)
+	info.setAmounts(limit, used)
+	return info, err
+}
+
+// locateAdopted adds the problem, if there is one. The usage of a snapshot comes for free.
+func (t *tree) locateAdopted(info Info) (Info, error) {
 	if ref, ofSnapshot := wire.ParseSnapRef(info.Path); ofSnapshot {
 		row, err := t.snapshotRow(ref)
 		if errors.Is(err, ErrNotFound) {
@@ -157,11 +168,8 @@ func (t *tree) describeAdopted(info Info) (Info, error) {
 		return info, err
 	case dir != info.Dir:
 		info.Problem = fmt.Sprintf("%q is now another directory than the adopted one", info.Path)
-		return info, nil
 	}
-	limit, used, err := t.Quota(t.caller(), dir)
-	info.setAmounts(limit, used)
-	return info, err
+	return info, nil
 }
 
 // Usable is Get for a volume whose data is about to be handed out.

@@ -19,6 +19,9 @@ import (
 // attempts, which then cannot be renamed any more.
 const clonePrefix = ".clone."
 
+// ClonePath returns where the clone that is to become a volume is built.
+func ClonePath(name string) string { return Path(clonePrefix + name) }
+
 // ErrCloning means that the clone goes on in the background. Repeat the call.
 var ErrCloning = errors.New("is still being cloned")
 

@@ -60,6 +60,7 @@ func (p *poller) start(ctx context.Context) {
 	go p.loop(ctx, pollPause, 0, p.pollUsers)
 	go p.loop(ctx, pollPause, 0, p.pollSchedules)
 	go p.loop(ctx, pollPause, 0, p.pollMirrors)
+	go p.loop(ctx, pollPause, 0, p.pollShares)
 	go p.loop(ctx, 0, 0, p.pollTop)
 }
 
@@ -128,7 +129,12 @@ func (p *poller) pollHealth(ctx context.Context) {
 	if err == nil {
 		report = status.Check(ctx, p.admin)
 	}
-	p.update(func(s *state, now int64) { s.Health.set(now, report, err) })
+	p.update(func(s *state, now int64) {
+		if report != nil && s.Shares.Value != nil {
+			s.Shares.Value.whole.AddTo(report)
+		}
+		s.Health.set(now, report, err)
+	})
 }
 
 func (p *poller) pollStorage(ctx context.Context, status *health.Status, err error) {

@@ -27,6 +27,7 @@ type state struct {
 
 	Schedules section[*schedules]   `json:"schedules"`
 	Mirrors   section[[]mds.Mirror] `json:"mirrors"`
+	Shares    section[*shareList]   `json:"shares"`
 
 	Traffic  []trafficPoint  `json:"traffic"`
 	Capacity []capacityPoint `json:"capacity"`

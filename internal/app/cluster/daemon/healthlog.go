@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -36,11 +37,15 @@ func logMapWarnings(ctx context.Context, e *connect.Env, run *monserver.Daemon) 
 }
 
 func logDaemonWarnings(ctx context.Context, e *connect.Env, run *monserver.Daemon, gauges *healthGauges) {
+	ofShares := shareWarnings{checked: time.Now()}
 	whileLeading(ctx, e, run, daemonCheckPause, func() error {
 		ofStatus, ofDaemons, err := health.BeyondMaps(ctx, e)
 		if err != nil {
 			return err
 		}
+		s := run.State()
+		others := slices.Concat(health.StatusOf(s.OSD, s.FS).Warnings, ofStatus, ofDaemons)
+		ofDaemons = append(ofDaemons, ofShares.current(ctx, e, others)...)
 		gauges.setOfDaemons(ofDaemons)
 		if !run.State().KeepsEvents() {
 			return nil

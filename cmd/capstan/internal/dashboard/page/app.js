@@ -6,6 +6,7 @@ import { h, show } from "./dom.js";
 import { clock } from "./format.js";
 import { healthCard, summary, verdict } from "./health.js";
 import { inodeCard } from "./locks.js";
+import { hasShares, sharesCard } from "./shares.js";
 import { disksCard, eventsCard, mirrorsCard, poolsCard, recoveryCard, schedulesCard, serversCard, usersCard } from "./storage.js";
 import { subtreesCard } from "./subtrees.js";
 
@@ -13,7 +14,7 @@ const POLL_MS = 1000;
 const CARDS = {
   health: healthCard, ops: opsCard, bytes: bytesCard, capacity: capacityCard, subtrees: subtreesCard, busiest: busiestCard, waits: waitsCard,
   servers: serversCard, disklist: disksCard, pools: poolsCard, recovery: recoveryCard, events: eventsCard, users: usersCard,
-  schedules: schedulesCard, mirrors: mirrorsCard,
+  schedules: schedulesCard, mirrors: mirrorsCard, shares: sharesCard,
 };
 
 const $ = (id) => document.getElementById(id);
@@ -84,6 +85,7 @@ function draw() {
   $("users").hidden = !state.users.value?.length;
   $("schedules").hidden = !state.schedules.value?.total;
   $("mirrors").hidden = !state.mirrors.value?.length;
+  $("shares").hidden = !hasShares(state.shares);
   for (const [id, card] of Object.entries(CARDS)) {
     const width = Math.max(120, $(id).clientWidth - 2 * parseFloat(getComputedStyle($(id)).paddingLeft));
     show($(id), card(state, { width, tab: choices.tab, pointer: choices.pointer[id], search: $("search").value.trim() }));

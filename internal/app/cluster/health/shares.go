@@ -1,0 +1,50 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// ShareProblems are those of volumes and S3 buckets, as sentences. Only a client can find them, so they
+// come from a package above this one.
+type ShareProblems struct {
+	Volumes, Clones, Buckets []string
+	OverdueUploads           int
+}
+
+// Warnings has one for each kind.
+func (p ShareProblems) Warnings() (warnings []Warning) {
+	add := func(code, subject string, texts []string) {
+		if more := len(texts) - shownFailures; more > 0 {
+			texts = append(slices.Clip(texts[:shownFailures]), fmt.Sprintf("and %d more", more))
+		}
+		if len(texts) > 0 {
+			warnings = append(warnings, warn(code, subject, "", "%s", strings.Join(texts, "; ")))
+		}
+	}
+	add("VOLUME_UNUSABLE", "volumes", p.Volumes)
+	add("CLONE_LEFT", "volumes", p.Clones)
+	add("BUCKET_UNUSABLE", "s3", p.Buckets)
+	if p.OverdueUploads > 0 {
+		add("UPLOADS_LEFT", "s3", []string{fmt.Sprintf("%d abandoned multipart uploads still take space", p.OverdueUploads)})
+	}
+	return warnings
+}
+
+// DelaysClients reports whether a new client would probably have to wait, or would hasten an eviction.
+func DelaysClients(warnings []Warning) bool {
+	return slices.ContainsFunc(warnings, func(w Warning) bool {
+		return w.Severity == sevError || slices.Contains([]string{"RANK_RECOVERING", "RANK_THROTTLED", "WAITING", "CLIENT_SILENT"}, w.Code)
+	})
+}
+
+// Add adds warnings, and a note unless that is empty.
+func (h *Report) Add(warnings []Warning, note string) {
+	h.Warnings = append(h.Warnings, warnings...)
+	h.Status = healthOf(h.Warnings).Status
+	if h.Note != "" && note != "" {
+		h.Note += "; "
+	}
+	h.Note += note
+}

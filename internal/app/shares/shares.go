@@ -1,0 +1,159 @@
+// Package shares checks what the file system offers to others: volumes and S3 buckets. No daemon knows
+// of them, so `capstan health`, the dashboard and the leading monitor each look as a client, briefly.
+package shares
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/s3/registry"
+	"github.com/capstan-fs/capstan/internal/app/s3/store"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	maxChecked = 500 // of each: adopted volumes and clones, buckets, uploads
+	patience   = 10 * time.Second
+)
+
+// Kind is that of a Share.
+type Kind string
+
+// The kinds.
+const (
+	Adopted Kind = "adopted volume"
+	Clone   Kind = "clone"
+	Bucket  Kind = "bucket"
+)
+
+// Share is something that can have a problem.
+type Share struct {
+	Kind    Kind   `json:"kind"`
+	Name    string `json:"name"`
+	Path    string `json:"path"`
+	Problem string `json:"problem,omitempty"`
+}
+
+// Survey is the result of one look.
+type Survey struct {
+	Volumes int                `json:"volumes"` // with the adopted ones that were checked
+	Removed int                `json:"removed"` // volumes whose files are still there
+	Buckets int                `json:"buckets"`
+	Uploads store.UploadCounts `json:"uploads"`
+	Shares  []Share            `json:"shares"`
+	Partial bool               `json:"partial"` // there were too many to check all
+}
+
+// Take changes nothing. It needs a key that reaches the root.
+func Take(ctx context.Context, e *connect.Env) (*Survey, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("no answer within %v", patience))
+	defer cancel()
+	session, err := vfs.Connect(ctx, e, "health check", "")
+	if err != nil {
+		return nil, err
+	}
+	s, done := &Survey{}, make(chan error, 1)
+	go func() { done <- s.fill(ctx, session, time.Now(), maxChecked) }()
+	select {
+	case err = <-done:
+	case <-ctx.Done(): // Close ends the calls
+		err = context.Cause(ctx)
+	}
+	closing, cancelClose := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancelClose()
+	if closeErr := session.Close(closing); err != nil || closeErr != nil {
+		return nil, errors.Join(err, closeErr)
+	}
+	return s, nil
+}
+
+func (s *Survey) fill(ctx context.Context, session *vfs.Session, now time.Time, limit int) error {
+	volumes, err := volume.TakeSurvey(ctx, session.Client, limit)
+	if err != nil {
+		return err
+	}
+	s.Volumes, s.Removed, s.Partial = volumes.Own+len(volumes.Adopted), volumes.Removed, volumes.Partial
+	for _, v := range volumes.Adopted {
+		s.Shares = append(s.Shares, Share{Adopted, v.Name, v.Path, v.Problem})
+	}
+	for _, name := range volumes.Interrupted {
+		s.Shares = append(s.Shares, Share{Clone, name, volume.ClonePath(name), "it was interrupted, and still takes space"})
+	}
+	err = s.addS3(session, now, limit)
+	if errors.Is(err, registry.ErrUntrusted) {
+		s.Shares = append(s.Shares, Share{Bucket, "*", "/" + registry.Dir, err.Error()})
+		return nil
+	}
+	return err
+}
+
+func (s *Survey) addS3(session *vfs.Session, now time.Time, limit int) error {
+	r, err := registry.Open(session)
+	if err != nil {
+		return err
+	}
+	names, err := r.BucketNames()
+	if err != nil {
+		return err
+	}
+	s.Buckets = len(names)
+	for _, name := range names[:min(len(names), limit)] {
+		b, err := r.Bucket(name)
+		share := Share{Kind: Bucket, Name: name, Path: b.Path}
+		switch {
+		case errors.Is(err, registry.ErrNotFound):
+			continue
+		case err != nil: // a gateway could not read it either
+			share.Problem = err.Error()
+		default:
+			if share.Problem, err = r.Problem(b); err != nil {
+				return err
+			}
+		}
+		s.Shares = append(s.Shares, share)
+	}
+	s.Uploads, err = store.CountUploads(r, now, limit)
+	s.Partial = s.Partial || len(names) > limit || s.Uploads.Partial
+	return err
+}
+
+// Warnings are those of `capstan health`.
+func (s *Survey) Warnings() []health.Warning {
+	texts := map[Kind][]string{}
+	for _, x := range s.Shares {
+		if x.Problem != "" {
+			texts[x.Kind] = append(texts[x.Kind], fmt.Sprintf("%s %s: %s", x.Kind, x.Name, x.Problem))
+		}
+	}
+	return health.ShareProblems{Volumes: texts[Adopted], Clones: texts[Clone], Buckets: texts[Bucket],
+		OverdueUploads: s.Uploads.Overdue}.Warnings()
+}
+
+// AddTo adds the warnings to a report, and says if some shares were not checked.
+func (s *Survey) AddTo(h *health.Report) {
+	note := ""
+	if s.Partial {
+		note = fmt.Sprintf("at most %d each of the adopted volumes, buckets and uploads were checked", maxChecked)
+	}
+	h.Add(s.Warnings(), note)
+}
+
+// Check takes a survey for a report, unless that has shown graver problems.
+func Check(ctx context.Context, e *connect.Env, h *health.Report) {
+	if key := auth.IdentityOf(e.Net); key != nil && key.Role == wire.RoleClient || health.DelaysClients(h.Warnings) {
+		return
+	}
+	s, err := Take(ctx, e)
+	if err != nil {
+		h.Add(nil, "volumes and buckets were not checked: "+err.Error())
+		return
+	}
+	s.AddTo(h)
+}
