@@ -28,6 +28,7 @@ func TestKubernetes(t *testing.T) {
 		{"backup from a snapshot", backUpAndRestore},
 		{"an abandoned clone", abandonClone},
 		{"PostgreSQL from a group snapshot", recoverPostgres},
+		{"S3 gateways", serveS3},
 		{"static volume after a restart of the servers", staticVolume},
 		{"bad parameter", badParameter},
 		{"outside cluster", outsideCluster},

@@ -52,8 +52,9 @@ func Compare() {
 	files := rig.Count("n", 16384, "files of 4 KiB; there are an eighth as many of each other size")
 	limit := flag.Duration("cap", 2*time.Second, "`time` after which a run starts no further batch")
 	only := flag.String("only", "cpu,trips,rate", "comma-separated `kinds` of rows")
+	onlySize := flag.Int("size", 0, "only the rows for samples of these `bytes`: 4096, 8192 or 110000")
 	lineup := rig.SetupLineup("capstan")
-	selected := selectRows(rig.List(*only))
+	selected := selectRows(rig.List(*only), *onlySize)
 	rig.Must(os.Setenv("CAPSTAN_MOUNT_OPTS", "batch"))
 	s := site{link: delaylink.New(), python: rig.Source() + "/python", limit: *limit,
 		files: map[int]int{smallBytes: *files, objectBytes: (*files + 7) / 8, largeBytes: (*files + 7) / 8}}
@@ -82,13 +83,19 @@ func Compare() {
 	})
 }
 
-func selectRows(kinds []string) []row {
+func selectRows(kinds []string, size int) []row {
 	for _, kind := range kinds {
 		if !slices.ContainsFunc(rows, func(r row) bool { return r.kind == kind }) {
 			rig.Failf("-only has %q: choose among cpu, trips and rate", kind)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !slices.Contains(kinds, r.kind) })
+	selected := slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
+		return !slices.Contains(kinds, r.kind) || size != 0 && r.other.Size != size
+	})
+	if len(selected) == 0 {
+		rig.Failf("no row of those kinds has samples of %d bytes", size)
+	}
+	return selected
 }
 
 // site is a running peer.

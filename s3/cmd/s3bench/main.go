@@ -76,6 +76,7 @@ func run(o options) (err error) {
 		if results[p.name], err = measure(o, cluster, p); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
+		fmt.Fprintln(os.Stderr, p.name, results[p.name]) // a peer may take many minutes
 	}
 	if o.only.MatchString("get") {
 		if results["mount"], err = readThroughMount(cluster); err != nil {
@@ -95,7 +96,7 @@ func prepare(o options, cluster *rig.Cluster) error {
 	dir := filepath.Join(point, bucket)
 	err = os.MkdirAll(filepath.Join(dir, listedDir), 0o755)
 	for i := 0; err == nil && i < o.keys && o.only.MatchString("list"); i++ {
-		err = os.WriteFile(filepath.Join(dir, listedDir, fmt.Sprintf("part-%07d.parquet", i)), nil, 0o644)
+		err = os.WriteFile(filepath.Join(dir, listedKey(i)), nil, 0o644)
 	}
 	if err == nil && o.only.MatchString("get") {
 		err = writeLarge(filepath.Join(dir, largeKey), o.mebibytes)

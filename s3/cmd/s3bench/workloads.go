@@ -199,9 +199,17 @@ func readThroughMount(cluster *rig.Cluster) (figures, error) {
 	return figures{getRate: float64(got.bytes>>20) / time.Since(began).Seconds()}, errors.Join(err, f.Close())
 }
 
+func listedKey(i int) string { return fmt.Sprintf("%s/part-%07d.parquet", listedDir, i) }
+
 func (t trial) list() error {
 	if !t.peer.showsFiles {
-		return nil
+		_, err := t.timed(t.keys, func(i int) error {
+			_, err := t.request("PUT", "/"+listedKey(i), nil, io.Discard)
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
 	listed, began := 0, time.Now()
 	for resume := ""; ; {
