@@ -43,8 +43,7 @@ var appOrder = []string{
 	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/mount vfs",
 	"capstanfs s3/registry s3/serving scratch volume",
-	"s3/store",
-	"shares",
+	"s3/store shares",
 	"cluster/daemon",
 	"cluster/demo",
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/s3/registry"
-	"github.com/capstan-fs/capstan/internal/app/s3/store"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
@@ -43,12 +42,12 @@ type Share struct {
 
 // Survey is the result of one look.
 type Survey struct {
-	Volumes int                `json:"volumes"` // with the adopted ones that were checked
-	Removed int                `json:"removed"` // volumes whose files are still there
-	Buckets int                `json:"buckets"`
-	Uploads store.UploadCounts `json:"uploads"`
-	Shares  []Share            `json:"shares"`
-	Partial bool               `json:"partial"` // there were too many to check all
+	Volumes int                   `json:"volumes"` // with the adopted ones that were checked
+	Removed int                   `json:"removed"` // volumes whose files are still there
+	Buckets int                   `json:"buckets"`
+	Uploads registry.UploadCounts `json:"uploads"`
+	Shares  []Share               `json:"shares"`
+	Partial bool                  `json:"partial"` // there were too many to check all
 }
 
 // Take changes nothing. It needs a key that reaches the root.
@@ -119,7 +118,7 @@ func (s *Survey) addS3(session *vfs.Session, now time.Time, limit int) error {
 		}
 		s.Shares = append(s.Shares, share)
 	}
-	s.Uploads, err = store.CountUploads(r, now, limit)
+	s.Uploads, err = r.CountUploads(now, limit)
 	s.Partial = s.Partial || len(names) > limit || s.Uploads.Partial
 	return err
 }

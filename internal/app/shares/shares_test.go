@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/s3/registry"
 	"github.com/capstan-fs/capstan/internal/app/s3/store"
 	"github.com/capstan-fs/capstan/internal/app/shares"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
@@ -87,7 +88,7 @@ func TestEachProblemIsFoundAndEnds(t *testing.T) {
 	expect()
 	for limit, overdue := range map[int]int{1: 1, 10: 3} {
 		var s shares.Survey
-		must(shares.Fill(&s, t.Context(), session, time.Now().Add(2*store.UploadLifetime), limit))
+		must(shares.Fill(&s, t.Context(), session, time.Now().Add(2*registry.UploadLifetime), limit))
 		w := s.Warnings()
 		if s.Uploads.Unfinished != 3 || s.Uploads.Overdue != overdue || s.Volumes != 1 || s.Buckets != 2 ||
 			s.Partial != (limit == 1) || len(s.Shares) != 1+min(limit, 2) || len(w) != 1 || w[0].Code != "UPLOADS_LEFT" {

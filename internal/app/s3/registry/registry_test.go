@@ -1,4 +1,4 @@
-package registry
+package registry_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/s3/registry"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/wire"
@@ -28,8 +29,8 @@ func sessionIn(t *testing.T, dir string) *vfs.Session {
 	return clustertest.Session(t, clustertest.ClientKey(t, wire.Identity{Path: clustertest.ClusterPath(t, dir)}))
 }
 
-func open(t *testing.T, dir string) *Registry {
-	r, err := Open(sessionIn(t, dir))
+func open(t *testing.T, dir string) *registry.Registry {
+	r, err := registry.Open(sessionIn(t, dir))
 	must(t, err)
 	return r
 }
@@ -37,7 +38,7 @@ func open(t *testing.T, dir string) *Registry {
 func TestAKeyHoldsEverywhereUntilItIsRemoved(t *testing.T) {
 	dir := clustertest.Dir(t)
 	admin, gateway := open(t, dir), open(t, dir)
-	user, err := LookUpUser(t.Context(), "70001", []string{"5", "6"})
+	user, err := registry.LookUpUser(t.Context(), "70001", []string{"5", "6"})
 	must(t, err)
 	made, err := admin.CreateKey(user)
 	must(t, err)
@@ -50,11 +51,11 @@ func TestAKeyHoldsEverywhereUntilItIsRemoved(t *testing.T) {
 	}
 	must(t, admin.RemoveKey(made.ID))
 	for _, id := range []string{made.ID, "", "..", "../buckets", strings.Repeat("A", 300)} {
-		if _, err := gateway.Key(id); !errors.Is(err, ErrNotFound) {
+		if _, err := gateway.Key(id); !errors.Is(err, registry.ErrNotFound) {
 			t.Errorf("key %q: %v", id, err)
 		}
 	}
-	if _, err := LookUpUser(t.Context(), "70001", nil); err == nil {
+	if _, err := registry.LookUpUser(t.Context(), "70001", nil); err == nil {
 		t.Error("a user whom this host does not know has got groups")
 	}
 }
@@ -74,7 +75,7 @@ func TestBucketsNameDirectories(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	if names, err := r.buckets.Names(); err != nil || !slices.Equal(names, []string{"first"}) {
+	if names, err := r.BucketNames(); err != nil || !slices.Equal(names, []string{"first"}) {
 		t.Errorf("%q, %v", names, err)
 	}
 }
@@ -85,28 +86,29 @@ func TestARegistryThatOthersCouldChangeIsRefused(t *testing.T) {
 		"mode":  {Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o755}},
 	} {
 		for depth := range 3 {
-			r := open(t, clustertest.Dir(t))
-			key, err := r.CreateKey(User{})
+			dir := clustertest.Dir(t)
+			r := open(t, dir)
+			key, err := r.CreateKey(registry.User{})
 			must(t, err)
-			must(t, r.session.Do("spoil", func(c *vfs.Call) error {
+			must(t, sessionIn(t, dir).Do("spoil", func(c *vfs.Call) error {
 				c.Creds = key.Creds()
-				n, err := c.Resolve(filepath.Join([]string{Dir, "keys", key.ID}[:depth+1]...), false)
+				n, err := c.Resolve(filepath.Join([]string{registry.Dir, "keys", key.ID}[:depth+1]...), false)
 				if err == nil {
 					_, err = c.Client.Setattr(c.K, n.Ino, spoil)
 				}
 				return err
 			}))
-			if _, err := r.Key(key.ID); !errors.Is(err, ErrUntrusted) {
+			if _, err := r.Key(key.ID); !errors.Is(err, registry.ErrUntrusted) {
 				t.Errorf("%s at depth %d: %v", name, depth, err)
 			}
 		}
 	}
 	dir := clustertest.Dir(t)
-	must(t, os.Symlink(".", filepath.Join(dir, Dir)))
-	if _, err := Open(sessionIn(t, dir)); !errors.Is(err, ErrUntrusted) {
+	must(t, os.Symlink(".", filepath.Join(dir, registry.Dir)))
+	if _, err := registry.Open(sessionIn(t, dir)); !errors.Is(err, registry.ErrUntrusted) {
 		t.Errorf("a link: %v", err)
 	}
-	if _, err := Open(clustertest.Session(t, clustertest.ClientKey(t, wire.Identity{RootSquash: true}))); err == nil {
+	if _, err := registry.Open(clustertest.Session(t, clustertest.ClientKey(t, wire.Identity{RootSquash: true}))); err == nil {
 		t.Error("a key that squashes root was accepted")
 	}
 }

@@ -44,11 +44,9 @@ type UploadInfo struct {
 
 func (u UploadInfo) recordName() string { return u.Bucket + "." + u.ID }
 
-const uploadsTable = "uploads"
-
 // uploads are those of the user. No other can see or use them.
 func (b *Bucket) uploads() registry.Table[UploadInfo] {
-	return registry.NewTable[UploadInfo](b.store.Registry, uploadsTable, strconv.FormatUint(uint64(b.c.Creds.UID), 10))
+	return registry.NewTable[UploadInfo](b.store.Registry, registry.UploadsTable, strconv.FormatUint(uint64(b.c.Creds.UID), 10))
 }
 
 // BeginUpload starts a multipart upload and returns its id.

@@ -16,10 +16,8 @@ import (
 )
 
 const (
-	// UploadLifetime is how long after its start an unfinished upload is removed (GW6).
-	UploadLifetime = 7 * 24 * time.Hour
-	sweepInterval  = time.Hour
-	maxStrays      = 1024
+	sweepInterval = time.Hour
+	maxStrays     = 1024
 )
 
 // stray is a temporary name that a listing has passed, and that no record may lead to: its gateway died.
@@ -43,7 +41,7 @@ func (s *Store) SweepUntil(ctx context.Context) {
 	for !s.session.ReadOnly {
 		now, err := s.session.ClusterTime(ctx)
 		if err == nil {
-			err = s.Sweep(ctx, now.Add(-UploadLifetime))
+			err = s.Sweep(ctx, now.Add(-registry.UploadLifetime))
 		}
 		if err != nil && ctx.Err() == nil {
 			s.log.Warn().Err(err).Msg("cannot remove abandoned uploads")
@@ -58,10 +56,10 @@ func (s *Store) SweepUntil(ctx context.Context) {
 
 // Sweep removes the uploads that began before a time.
 func (s *Store) Sweep(ctx context.Context, before time.Time) error {
-	users, err := registry.NewTable[UploadInfo](s.Registry, uploadsTable).Names()
+	users, err := registry.NewTable[UploadInfo](s.Registry, registry.UploadsTable).Names()
 	failures := []error{err}
 	for _, uid := range users {
-		uploads := registry.NewTable[UploadInfo](s.Registry, uploadsTable, uid)
+		uploads := registry.NewTable[UploadInfo](s.Registry, registry.UploadsTable, uid)
 		names, err := uploads.Names()
 		for i := 0; i < len(names) && ctx.Err() == nil; i++ {
 			if failure := s.expire(uploads, names[i], before); err == nil && !errors.Is(failure, registry.ErrNotFound) {
