@@ -20,7 +20,7 @@ func TestConditionFailsAfterAWriteInPlace(t *testing.T) {
 			f.must(f.put(owner, "key", "first"))
 			file, err := os.OpenFile(f.path("key"), os.O_WRONLY, 0)
 			f.must(err)
-			defer file.Close()
+			defer func() { f.must(file.Close()) }()
 			checks, matches := 0, ifETag(md5Of("first"))
 			err = x.change(f, func(o *Object) error {
 				checks++
