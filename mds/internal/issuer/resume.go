@@ -63,7 +63,11 @@ func (c *Caps) Shed(s *sessions.Session, m *wire.SessionResume) {
 
 // probeAfterCrash recovers the size of a file that the last process could write.
 func (c *Caps) probeAfterCrash(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.SessionResume) {
-	if !m.Clean && rec.MaxSize != 0 {
+	switch {
+	case m.Clean:
+	case rec.MaxSize != 0 && RangeEnd(in, s) != 0:
 		c.ProbeRange(s, in)
+	default:
+		c.Sizes.probeMapping(s, in, rec)
 	}
 }
