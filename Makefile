@@ -21,7 +21,8 @@ demo: build $(if $(S3),build-s3) ## a whole cluster and a mount in one process; 
 build:
 	$(GO) build -o bin/capstan ./cmd/capstan
 
-# The libraries of the S3 gateway take minutes to compile. So CI has them only in the rows s3-test and s3-churn.
+# The libraries of the S3 gateway take minutes to compile. So CI has them only in the rows s3-test, s3-churn
+# and kube-test, and to lint the module when it has changed.
 WITH_S3 ?= $(if $(filter true,$(CI)),,1)
 export WITH_S3
 .PHONY: build-s3 s3-check s3-test s3-churn s3-bench

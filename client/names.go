@@ -175,6 +175,9 @@ func (c *Client) remove(k *Caller, r *wire.Request) error {
 			return err
 		}
 		defer newDir.Unref()
+		if r.Expect != nil { // the caller has checked the permissions
+			return c.names.RemoveExpected(o, dir, newDir, r)
+		}
 		return c.names.Remove(o, dir, newDir, *r)
 	})
 }

@@ -1,12 +1,10 @@
 package client
 
 import (
-	"cmp"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
-	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -68,12 +66,12 @@ type ExpectedName struct {
 // it. The caller checks permissions, and has made the file's data durable.
 func (c *Client) RenameIf(k *Caller, from, to ExpectedName) error {
 	return c.removeIf(k, &wire.Request{Op: wire.OpRename, Ino: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name,
-		Expect: &wire.Expect{Name: from.Ino, NewName: to.Ino}})
+		Expect: &wire.Expect{Name: from.Ino, NewName: to.Ino, Contents: to.Contents}})
 }
 
 // RemoveIf is the same for Unlink, or for Rmdir.
 func (c *Client) RemoveIf(k *Caller, name ExpectedName, isDir bool) error {
-	r := &wire.Request{Op: wire.OpUnlink, Ino: name.Dir, Name: name.Name, Expect: &wire.Expect{Name: name.Ino}}
+	r := &wire.Request{Op: wire.OpUnlink, Ino: name.Dir, Name: name.Name, Expect: &wire.Expect{Name: name.Ino, Contents: name.Contents}}
 	if isDir {
 		r.Op = wire.OpRmdir
 	}
@@ -84,17 +82,7 @@ func (c *Client) removeIf(k *Caller, r *wire.Request) error {
 	if InSnapshot(r.Ino) || InSnapshot(r.NewDir) || r.NewName == wire.SnapDirName {
 		return syscall.EROFS
 	}
-	if err := c.pacer.Admit(k, pace.Ops); err != nil {
-		return err
-	}
-	return c.do(k, r.Ino, func(o *op.Op, dir *inode.Inode) error {
-		newDir, err := c.inodes.Named(o, cmp.Or(r.NewDir, r.Ino))
-		if err != nil {
-			return err
-		}
-		defer newDir.Unref()
-		return c.names.RemoveExpected(o, dir, newDir, r)
-	})
+	return c.remove(k, r)
 }
 
 // Life identifies the time between two evictions.

@@ -11,6 +11,8 @@ type Expect struct {
 	Unused *Unused `wire:"optional"` // unlink; it has its own errors
 	// OneRank, for a rename: this rank has both names, so it can give a lease on the new one.
 	OneRank bool `wire:"optional"`
+	// Contents are those of the file that an unlink or rename removes; else the answer is ECANCELED.
+	Contents *Contents `wire:"optional,4"`
 }
 
 // InodeFlags are the flags of chattr(1), with Linux's values.

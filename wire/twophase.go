@@ -65,7 +65,8 @@ type InodeChange struct {
 	Ino       Ino
 	Lost, Got NameAt
 
-	Unused *Unused `wire:"optional"` // the condition of an unlink
+	Unused   *Unused   `wire:"optional"`   // the condition of an unlink
+	Contents *Contents `wire:"optional,4"` // see Expect
 }
 
 // Ascent is a part of the way from a directory up to the root, as far as one rank has it: from From up to

@@ -10,6 +10,6 @@ out=dist/capstan-$version-image-$arch.tar
 
 mkdir -p dist
 build_static ./cmd/capstan "$root"
-CGO_ENABLED=0 GOARCH=$arch GOGC=400 go build -C s3 -trimpath -ldflags=-s -o "$root/bin/" ./cmd/capstan-s3
+build_gateway "$root"
 pack_image "$root" -tag "${IMAGE:-localhost/capstan:$version}" -o "$out"
 echo "$out"

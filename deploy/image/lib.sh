@@ -16,6 +16,9 @@ build_tools() {
 # build_static PACKAGE DIR builds a program of the main module into DIR/bin.
 build_static() { CGO_ENABLED=0 GOARCH=$arch GOGC=400 go build -trimpath -ldflags=-s -o "$2/bin/" "$1"; }
 
+# build_gateway DIR does so for capstan-s3. DIR must be absolute.
+build_gateway() { CGO_ENABLED=0 GOARCH=$arch GOGC=400 go build -C s3 -trimpath -ldflags=-s -o "$1/bin/" ./cmd/capstan-s3; }
+
 mkimage() {
   local name
   name=mkimage-$(digest deploy/image/go.mod deploy/image/mkimage/*.go)

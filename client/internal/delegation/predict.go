@@ -128,7 +128,8 @@ func (p *prediction) expected(r *wire.Request) bool {
 	is := func(want *wire.Ino, in *inode.Inode) bool {
 		return want == nil || in == nil && *want == 0 || in != nil && in.Ino == *want
 	}
-	return r.Expect == nil || r.Condition() == nil && is(r.Expect.Name, p.in) && is(r.Expect.NewName, p.replaced)
+	return r.Expect == nil || r.Condition() == nil && r.Expect.Contents == nil &&
+		is(r.Expect.Name, p.in) && is(r.Expect.NewName, p.replaced)
 }
 
 // CreatedType returns the file type that r makes; 0 if it is not valid.

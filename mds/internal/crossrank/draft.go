@@ -220,7 +220,11 @@ func (d draft) name(l link, was, now wire.Lead) {
 func (d draft) inode(in wire.Lead, lost, got link) {
 	if in.Ino != 0 {
 		m := d.at(in.At)
-		m.Inodes = append(m.Inodes, wire.InodeChange{Ino: in.Ino, Lost: lost.backpointer(), Got: got.backpointer()})
+		change := wire.InodeChange{Ino: in.Ino, Lost: lost.backpointer(), Got: got.backpointer()}
+		if change.Got.None() {
+			change.Contents = namespace.ExpectedContents(d.q)
+		}
+		m.Inodes = append(m.Inodes, change)
 	}
 }
 

@@ -167,6 +167,9 @@ func (p *part) planInode(q *request.Request, x *inodeChange) (e errno.Code) {
 		return e
 	}
 	p.LockLinks(q, x.in)
+	if !p.committed {
+		namespace.LockContents(q, x.in, x.Contents)
+	}
 	if !p.has(x.in.Primary()) {
 		q.Locks.X(&q.PinDentry(x.in.Primary()).Lock[0])
 	}
@@ -263,6 +266,8 @@ func (p *part) checkInode(x *inodeChange) errno.Code {
 		return errno.EAGAIN // a rank has yet to learn of an earlier commit
 	case in.Purging:
 		return errno.ENOENT
+	case namespace.Rewritten(in, x.Contents) && !p.committed:
+		return errno.ECANCELED
 	case x.Got.None() && in.IsDir() && (in.Dir().Header.Entries != 0 || p.Requests.Caps.Cover.IsRoot(in)):
 		return errno.ENOTEMPTY
 	case isLink && in.IsDir():

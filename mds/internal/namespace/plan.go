@@ -58,6 +58,14 @@ func Protected(dn *cache.Dentry) bool {
 	return flags&wire.InodeImmutable != 0 || flags != 0 && !dn.IsNull()
 }
 
+// ExpectedContents returns those of the file that q unlinks or replaces, or nil. A replay has passed.
+func ExpectedContents(q *request.Request) *wire.Contents {
+	if q.Expect == nil || q.Replayed {
+		return nil
+	}
+	return q.Expect.Contents
+}
+
 // Rebound reports whether the request's names link to other inodes than its client checked.
 func Rebound(q *request.Request, name, newName wire.Ino) bool {
 	x := q.Expect

@@ -68,6 +68,7 @@ func (s rename) planLocal(q *request.Request, srcDir, dstDir *cache.Inode) (e er
 	s.LockEntries(q, srcDir)
 	s.LockEntries(q, dstDir)
 	s.LockLinks(q, q.In)
+	namespace.LockContents(q, q.In2, namespace.ExpectedContents(q))
 	switch {
 	case q.In2 == nil || q.In2 == q.In:
 	case q.RenameFlags&^wire.RenameWhiteout == 0:
@@ -131,6 +132,8 @@ func (rename) check(q *request.Request) errno.Code {
 		return errno.ENOENT
 	case namespace.Rebound(q, src.Ino(), dst.Ino()):
 		return errno.EAGAIN
+	case namespace.Rewritten(old, namespace.ExpectedContents(q)):
+		return errno.ECANCELED
 	case in != old && (protected(q, src, in) || protected(q, dst, old)):
 		return errno.EPERM
 	case intoItself, ontoAncestor && exchanges(q):

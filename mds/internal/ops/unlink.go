@@ -39,6 +39,7 @@ func (s unlink) Plan(q *request.Request) (e errno.Code) {
 		return e
 	}
 	s.LockEntries(q, dn.Parent())
+	namespace.LockContents(q, q.In, namespace.ExpectedContents(q))
 	return s.PlanUnlink(q, q.In)
 }
 
@@ -51,6 +52,8 @@ func (s unlink) Apply(q *request.Request) errno.Code {
 	switch {
 	case namespace.Rebound(q, in.Ino(), 0):
 		return errno.EAGAIN
+	case namespace.Rewritten(in, namespace.ExpectedContents(q)):
+		return errno.ECANCELED
 	case protected(q, dn, in):
 		return errno.EPERM
 	}

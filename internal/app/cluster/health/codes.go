@@ -57,6 +57,10 @@ var codes = []codeInfo{
 	{"MIRROR_BEHIND", sevWarn, "A mirror's target has missed three rounds, and is over an hour old.", "read the log of `capstan mirror`; if it has ended for good, run `capstan mirror promote DIR`"},
 	{"MIRROR_INCOMPLETE", sevWarn, "The last round of a mirror could not copy everything.", "`capstan mirror SRC DST --status` names what it lacks, and its log says why"},
 	{"SCHEDULE_FAILING", sevWarn, "A snapshot schedule has failed at its last attempt.", "`capstan snap schedules` gives each cause; a schedule is tried again within five minutes"},
+	{"VOLUME_UNUSABLE", sevWarn, "The directory or snapshot of an adopted volume is gone, or another has its path. Pods cannot attach it.", "move the directory back, or run `capstan volume rm NAME`, which deletes no files"},
+	{"CLONE_LEFT", sevWarn, "The clone of a volume was interrupted. Its files and its snapshot take space.", "start a CSI controller, which removes it; one that runs does so within an hour, or logs why not"},
+	{"BUCKET_UNUSABLE", sevWarn, "The directory of an S3 bucket is gone, or gateways cannot use `/.s3`.", "move the directory back, or run `capstan s3 bucket rm NAME`, which deletes no files"},
+	{"UPLOADS_LEFT", sevWarn, "S3 multipart uploads are over eight days old, and no gateway has removed them.", "run `capstan s3 serve` with a key that may write; its log says why an upload stays"},
 	{"RANK_THROTTLED", sevWarn, "A rank holds requests back to stay within its memory: the OSDs do not keep up with its writes, or its cache is full.", "`capstan why` shows what the requests wait for; check the OSDs, or raise mds_cache_memory"},
 	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted).", "`capstan daemon NAME slow` shows the slow stage"},
 	{"WAITING", sevWarn, "A request has waited at a rank for over 5 s.", "`capstan why` shows the cause"},
@@ -96,6 +100,8 @@ func WriteDocs(w io.Writer) error {
 		"continues under a warning. An error means that I/O is blocked or data is at risk.\n\n" +
 		"`--json` prints `{status: ok|warn|error, warnings: [{code, severity, subject, what, do}]}`.\n" +
 		"With a client key, daemons are not asked, and a `note` says so.\n" +
+		"Up to 500 each of adopted volumes, S3 buckets and uploads are checked too, unless there is an error\n" +
+		"or clients are waiting. The leading monitor checks those every five minutes.\n" +
 		"`damaged` lists the first objects without a good replica as `{pg, object, path, note}`;\n" +
 		"[`capstan damage ls`](damage.md) lists all damage. The metric `capstan_mon_health` counts each code.\n" +
 		"Codes keep their meaning; releases may add new ones.\n\n" +
