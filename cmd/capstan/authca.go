@@ -82,26 +82,32 @@ Both CAs then stay trusted until you run it again.`}
 	wait := cmd.Flags().Duration("wait", time.Minute, "how long to wait for what needs the old CA")
 	force := cmd.Flags().Bool("force", false, "after the wait, cut off what still needs the old CA")
 	return authVerb(cmd, func(c authCall) (string, error) {
-		ca, err := c.admin.ReplaceCA(c.ctx)
-		if err != nil {
-			return "", err
-		}
-		out := cmd.OutOrStdout()
-		if _, err := fmt.Fprintf(out, "the cluster trusts the old and the new CA\n"); err != nil {
-			return "", err
-		}
-		if _, err := renewKeys(c.ctx, c.conf, ""); err != nil {
-			cmd.PrintErrln("warning:", err) // the monitors wait for these keys like for any other
-		}
-		p, err := awaitRetirement(c, cmd.ErrOrStderr(), ca.NextGeneration, *wait, *force)
-		if err != nil {
-			return "", fmt.Errorf("%w\nboth CAs are trusted until you run `capstan auth replace-ca` again", err)
-		}
-		if ca, err = c.admin.CA(c.ctx); err != nil {
-			return "", err
-		}
-		return describeRetirement(p, ca), nil
+		return replaceCA(c, cmd.OutOrStdout(), cmd.ErrOrStderr(), *wait, *force)
 	})
+}
+
+func replaceCA(c authCall, out, progress io.Writer, wait time.Duration, force bool) (string, error) {
+	ca, err := c.admin.ReplaceCA(c.ctx)
+	if err != nil {
+		return "", err
+	}
+	if _, err := fmt.Fprintf(out, "the cluster trusts the old and the new CA\n"); err != nil {
+		return "", err
+	}
+	if _, err := renewKeys(c.ctx, c.conf, ""); err != nil {
+		// The monitors wait for these keys like for any other.
+		if _, err := fmt.Fprintln(progress, "warning:", err); err != nil {
+			return "", err
+		}
+	}
+	p, err := awaitRetirement(c, progress, ca.NextGeneration, wait, force)
+	if err != nil {
+		return "", fmt.Errorf("%w\nboth CAs are trusted until you run `capstan auth replace-ca` again", err)
+	}
+	if ca, err = c.admin.CA(c.ctx); err != nil {
+		return "", err
+	}
+	return describeRetirement(p, ca), nil
 }
 
 // awaitRetirement asks the monitors to retire the old CA once nothing needs it, or the time is up.

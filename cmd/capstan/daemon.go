@@ -64,7 +64,11 @@ func serve(ctx context.Context, c *conf.Config, start func(e *connect.Env, at st
 			return fmt.Errorf("%s: %w", d.Name, err)
 		}
 		at = d.Addr
-		log.Warn().Str("daemon", d.Name).Err(err).Msg("comes back as a standby")
+		next := "starts again"
+		if d.Role == "mds" {
+			next = "comes back as a standby"
+		}
+		log.Warn().Str("daemon", d.Name).Err(err).Msg(next)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -95,7 +99,7 @@ func monCmd() *cobra.Command {
 				return daemon.StartMon(cmd.Context(), e, name, orSetting(data, c.MonData), orSetting(at, listen))
 			})
 		}}
-	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osds", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data")
+	f.add(cmd, "advertise", "secret_from", "log_level", "metrics_listen", "slow_op", "osds", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data")
 	cmd.Flags().StringVar(&name, "name", "a", "monitor name: a, b, c, in the order of mon_addrs, or as given to mon add")
 	cmd.Flags().BoolVar(&join, "join", false, "join the running monitors; never create a cluster")
 	cmd.AddCommand(monListCmd(), monAddCmd(), monRemoveCmd(), monFinalizeCmd())
@@ -133,7 +137,7 @@ func osdCmd() *cobra.Command {
 				return daemon.StartOSD(cmd.Context(), e, id, orSetting(data, c.OSDData), cmp.Or(at, listen, c.OSDListen, netaddr.ForOSD(id)))
 			})
 		}}
-	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osd_size", "osd_device", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
+	f.add(cmd, "advertise", "log_level", "secret_from", "metrics_listen", "slow_op", "osd_size", "osd_device", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
 	cmd.Flags().IntVar(&id, "id", -1, "OSD id, counted from 0")
 	cmd.Flags().Lookup("id").DefValue = "0" // it has none: pflag hides a zero
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting osd_data)")

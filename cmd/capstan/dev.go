@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
@@ -38,6 +39,7 @@ func devUpCmd() *cobra.Command {
 	var dir string
 	var wrongs []string
 	var secure bool
+	var source secret.Source
 	cmd := &cobra.Command{Use: "up --dir D", Short: "Create a cluster, or start its stopped daemons", Args: cobra.NoArgs,
 		Long: `Creates a cluster in D, or starts its stopped daemons. Returns once a file can be
 written, synced and read back.`,
@@ -54,7 +56,7 @@ written, synced and read back.`,
 				}
 			}
 			began := time.Now()
-			d, err := dev.Up(cmd.Context(), dir, &over, secure)
+			d, err := dev.Up(cmd.Context(), dir, &over, secure, source)
 			if err != nil {
 				return err
 			}
@@ -68,6 +70,7 @@ written, synced and read back.`,
 		}}
 	cmd.Flags().StringVar(&dir, "dir", "", "`directory` of the cluster")
 	cmd.Flags().BoolVar(&secure, "secure", false, "require TLS and a key on every connection")
+	secretFlag(cmd, &source, secretHelp)
 	cmd.Flags().StringArrayVar(&wrongs, "wrong", nil, "enable the seeded bug `name` (repeatable; \"list\" shows all)")
 	over.Flags(cmd.Flags(), "mons", "ranks", "standbys", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "osds", "osd_size", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data", "object_size", "log_level",
 		"session_validity", "revoke_deadline", "beacon_interval", "osd_lease", "repl_grace", "osd_heartbeat", "osd_down_grace", "osd_drop_grace", "scrub_every", "recovery_rate", "osd_out_after", "balance_every", "mon_election", "mds_recovery_budget", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")

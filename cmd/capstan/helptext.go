@@ -163,6 +163,13 @@ var exampleArgs = map[string]string{
 	"s3 key rm":     "CAPSQ3ZJ7W2M5KXH4TNA",
 	"s3 serve":      "--listen :9000 --tls-cert s3.crt --tls-key s3.key",
 
+	"encryption new-secret": "> /run/keys/capstan",
+	"encryption status":     "",
+	"encryption rotate":     "",
+	"encryption convert":    "",
+	"encryption unlock":     "/var/lib/capstan",
+	"encryption destroy":    "/var/lib/capstan/osd.3 --yes",
+
 	"server ok-to-stop":  "node2 --wait 10m",
 	"server hold":        "node2 --for 4h",
 	"server release":     "node2",

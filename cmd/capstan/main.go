@@ -76,7 +76,7 @@ func root() *cobra.Command {
 	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), lostCmd(), copyCmd(), duCmd(), findCmd(), undeleteCmd(),
 		quotaCmd(), snapCmd(), mirrorCmd(), warmupCmd(), purgeCmd(), mountHelperCmd(), csiCmd(), s3Cmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), reportExitCmd(), pg, poolCmd(),
-		fs, authCmd(), volumeCmd(), rateCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
+		fs, authCmd(), encryptionCmd(), volumeCmd(), rateCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), eventsCmd(), dfCmd(), topCmd(), dashboardCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), damageCmd(), lockcertCmd(), benchCmd())
 	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), manPagesCmd(), kubeCmd())

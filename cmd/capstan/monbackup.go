@@ -18,13 +18,18 @@ import (
 func monBackupCmd() *cobra.Command {
 	var w where
 	cmd := &cobra.Command{Use: "backup FILE", Short: "Save the monitors' maps and keys", Args: cobra.ExactArgs(1),
-		Long: "Saves the monitors' state. The file includes the key of the cluster's CA: keep it secret.",
+		Long: "Saves the monitors' state. The file includes the key of the cluster's CA: keep it secret.\n" +
+			"An encrypted cluster seals the file with its secret.",
 		RunE: w.run(func(cmd *cobra.Command, args []string) error {
 			s, err := monbackup.Save(cmd.Context(), w.admin, args[0])
 			if err != nil {
 				return err
 			}
-			_, err = printable.Fprintf(cmd.OutOrStdout(), "saved epoch %d of cluster %v to %s\n", s.OSD.Epoch, s.OSD.Cluster, args[0])
+			sealed := ""
+			if s.Secret != "" {
+				sealed = ", sealed with the secret " + s.Secret
+			}
+			_, err = printable.Fprintf(cmd.OutOrStdout(), "saved epoch %d of cluster %s to %s%s\n", s.Epoch, s.Cluster, args[0], sealed)
 			return err
 		})}
 	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)
@@ -64,7 +69,7 @@ All monitors must be stopped. See docs/guides/backup.md.`,
 			_, err = io.WriteString(cmd.OutOrStdout(), text)
 			return err
 		}}
-	f.add(cmd)
+	f.add(cmd, "secret_from")
 	cmd.Flags().StringVar(&o.Data, "data", "", "data `directory` to fill (default: setting mon_data)")
 	cmd.Flags().StringVar(&o.Name, "name", "", "monitor name (default: NAME of a directory mon.NAME, or a)")
 	cmd.Flags().StringSliceVar(&o.Maps, "maps", nil, "`list` of maps files of OSDs that cannot be asked")

@@ -1,24 +1,32 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/osd/server/store"
 )
 
 // osdFsckCmd reads an OSD's store while the OSD is stopped.
 func osdFsckCmd() *cobra.Command {
 	var asJSON bool
+	var source secret.Source
 	cmd := &cobra.Command{Use: "fsck DIR", Short: "Check the store of a stopped OSD", Args: cobra.ExactArgs(1),
 		Long: `Verifies the database, log and every block in the data directory of a stopped OSD,
 without changing them. Exits with 1 on damage. Damaged blocks heal from replicas when
 read or scrubbed. For a damaged database or log, restart the OSD on an empty directory.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := store.FsckIn(args[0])
+			release, err := encryption.UnlockStore(cmd.Context(), args[0], sourceNear(args[0], source))
 			if err != nil {
+				return err
+			}
+			c, err := store.FsckIn(args[0])
+			if err = errors.Join(err, release()); err != nil {
 				return err
 			}
 			out := cmd.OutOrStdout()
@@ -53,6 +61,7 @@ read or scrubbed. For a damaged database or log, restart the OSD on an empty dir
 			}
 			return nil
 		}}
+	secretFlag(cmd, &source, secretOfToolHelp)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }

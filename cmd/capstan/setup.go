@@ -30,6 +30,7 @@ func setupFlags(cmd *cobra.Command, o *node.Setup) {
 	cmd.Flags().StringVar(&o.Advertise, "advertise", "", "`address` at which other hosts reach this server: HOST or HOST:PORT")
 	cmd.Flags().StringArrayVar(&o.OSDs, "osd", nil, osdHelp)
 	cmd.Flags().StringArrayVar(&o.OSDDBs, "osd-db", nil, osdDBHelp)
+	secretFlag(cmd, &o.SecretFrom, secretHelp)
 }
 
 func initCmd() *cobra.Command {
@@ -40,7 +41,7 @@ func initCmd() *cobra.Command {
 			if o.Advertise == "" {
 				return errors.New("give --advertise HOST, the address at which other hosts reach this server")
 			}
-			token, err := node.Init(o, ttl)
+			token, err := node.Init(cmd.Context(), o, ttl)
 			if err != nil {
 				return err
 			}
@@ -60,6 +61,9 @@ func joinCmd() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.Client && (o.Advertise != "" || o.OSDs != nil || o.OSDDBs != nil) {
 				return errors.New("--advertise and --osd are for servers, not for --client")
+			}
+			if o.Client && o.SecretFrom != "" {
+				return errors.New("--secret-from is for servers: a client needs no secret")
 			}
 			if o.Client && !cmd.Flags().Changed("dir") {
 				o.Dir = filepath.Dir(conf.SystemFile)
@@ -91,6 +95,7 @@ func serverCmd() *cobra.Command {
 	cmd.Flags().StringArrayVar(&o.OSDs, "osd", nil, osdHelp)
 	cmd.Flags().StringArrayVar(&o.OSDDBs, "osd-db", nil, osdDBHelp)
 	cmd.Flags().StringArrayVar(&o.ForgetOSDs, "forget-osd", nil, "`directory` or block device to stop using; its data stays")
+	secretFlag(cmd, &o.SecretFrom, secretHelp)
 	o.Settings.Flags(cmd.Flags(), "osd_size", "log_level", "metrics_listen")
 	size := cmd.Flags().Lookup("osd-size")
 	size.Usage, size.DefValue = "`size` of each OSD (default: 90 % of its file system)", ""

@@ -38,7 +38,7 @@ func layerOf(pkg string) layer {
 // those on earlier lines.
 var appOrder = []string{
 	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings extras inowalk",
-	"snapclone snapdiff tracecheck",
+	"cluster/encryption snapclone snapdiff tracecheck",
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/mount vfs",

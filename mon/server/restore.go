@@ -24,8 +24,10 @@ func Restore(dir, name string, state mon.State) error {
 	if !ok {
 		return fmt.Errorf("the state has no mon.%s", name)
 	}
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return err
+	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 { // an encrypted one is made beforehand
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			return err
+		}
 	}
 	d := &Daemon{cfg: Config{Dir: dir, Name: name, Instance: wire.Instance{Nonce: uint64(time.Now().UnixNano())}}}
 	if err := d.newMember(); err != nil {

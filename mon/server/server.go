@@ -47,6 +47,9 @@ type Config struct {
 	KeySeed      string        // file with the keyring of a new secure cluster
 	CertLifetime time.Duration // of the certificates that it signs; zero: 30 days
 
+	// AdmitServer, if set, judges the fingerprints of the secrets that encrypt a joining server.
+	AdmitServer func(diskSecrets []string) error
+
 	Settings    mon.Settings  // zero: mon.Defaults
 	RaftTimeout time.Duration // heartbeat of a larger quorum; zero: 1 s
 	Log         zerolog.Logger
@@ -162,7 +165,8 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d := &Daemon{log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1),
 		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
-	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Dir: cfg.Dir, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime, Log: cfg.Log})
+	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Dir: cfg.Dir, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime,
+		AdmitServer: cfg.AdmitServer, Log: cfg.Log})
 	l := cfg.Listener
 	if l == nil {
 		var err error

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/base/secret"
 )
 
 const dirFlag = " --dir $PWD/var/lib/capstan"
@@ -23,8 +24,9 @@ type Cluster struct {
 	Clients []*Client
 	Ranks   int
 
-	t    *testing.T
-	join string // the command that gives a host its key
+	t      *testing.T
+	join   string // the command that gives a host its key
+	secret string // of the servers; empty: they are not encrypted
 }
 
 // Options describe a cluster.
@@ -35,6 +37,8 @@ type Options struct {
 	Settings string // lines for the servers' configuration
 	Founding string // a command for the first server, before the others join
 	Limit    time.Duration
+
+	Encrypted bool // needs Disks
 }
 
 // New starts a healthy cluster without clients, which ends with the test.
@@ -43,8 +47,11 @@ func New(t *testing.T, o Options) *Cluster {
 	c := &Cluster{t: t, LAN: harness.NewLAN(t), Ranks: 1}
 	leash.Hold(t, o.Limit, nil)
 	t.Cleanup(c.saveLogs)
+	if o.Encrypted {
+		c.secret = secret.New()
+	}
 	for range 3 {
-		c.addServer(o)
+		c.AddServer(o)
 	}
 	c.Admin = c.LAN.Add("admin")
 	c.Admin.Must("mkdir -p var/lib/capstan && cp " + c.Servers[0].Dir + "/var/lib/capstan/capstan.conf $CAPSTAN_CONF")
@@ -57,18 +64,24 @@ func New(t *testing.T, o Options) *Cluster {
 	return c
 }
 
-func (c *Cluster) addServer(o Options) {
+// AddServer joins and starts a server. AwaitHealthy expects three.
+func (c *Cluster) AddServer(o Options) {
 	node := c.LAN.Add(fmt.Sprint("node", len(c.Servers)+1))
 	s := &Server{Host: Host{node, c.t}, osdSize: cmp.Or(o.OSDSize, "1GiB")}
 	c.Servers = append(c.Servers, s)
 	if o.Disks {
 		s.disk = newDisk(s.Host)
 	}
+	flags := ""
+	if c.secret != "" {
+		s.SetSecrets(c.secret)
+		flags = SecretFlag
+	}
 	if c.join == "" {
-		said := s.Must("capstan init --advertise " + s.IP + dirFlag)
+		said := s.Must("capstan init --advertise " + s.IP + dirFlag + flags)
 		c.join = "capstan join " + regexp.MustCompile(`capstan1-\S+`).FindString(said) + dirFlag
 	} else {
-		s.Must(c.join)
+		s.Must(c.join + flags)
 	}
 	s.Must(fmt.Sprintf("echo '%s' >>$CAPSTAN_CONF && sync -f $CAPSTAN_CONF", o.Settings))
 	s.Start()

@@ -21,7 +21,7 @@ type disk struct {
 func newDisk(h Host) *disk {
 	harness.Need(h.t, "mkfs.ext4")
 	d := &disk{h, filepath.Join(h.Dir, "var")}
-	d.Must("mkdir var && mkfs.ext4 -q -m 0 -b 4096 -E lazy_itable_init,lazy_journal_init disk.img 2G")
+	d.Must("mkdir var && mkfs.ext4 -q -m 0 -b 4096 -O encrypt -E lazy_itable_init,lazy_journal_init disk.img 2G")
 	d.mount()
 	h.t.Cleanup(func() { leash.Unmount(d.dir) })
 	return d

@@ -93,7 +93,12 @@ type Server struct {
 }
 
 // Start starts the supervisor.
-func (s *Server) Start() { s.Must("capstan server --osd-size " + s.osdSize + dirFlag + " &") }
+func (s *Server) Start() { s.StartWith("") }
+
+// StartWith is Start with more flags.
+func (s *Server) StartWith(flags string) {
+	s.Must("capstan server --osd-size " + s.osdSize + dirFlag + " " + flags + " &")
+}
 
 // Stop sends sig to the supervisor, and waits until the daemons have ended too.
 func (s *Server) Stop(sig syscall.Signal) {

@@ -33,6 +33,7 @@ func d(name string, t Type, of, help string, labels ...string) Def {
 // Defs is the table of everything that is shown.
 var Defs = []Def{
 	d("up", Gauge, "all", "1 while the daemon responds.", "role"),
+	d("encrypted", Gauge, "mon osd", "1 if all that the daemon stores is encrypted."),
 	d("slow_ops_total", Counter, "osd mds mount", "Operations slower than slow_op."),
 
 	d("job_ops_per_second", Gauge, "top", "Metadata requests of one of the 50 busiest jobs, from `capstan top --metrics`.", "jobid", "user"),

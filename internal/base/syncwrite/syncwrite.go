@@ -92,6 +92,9 @@ func Open(path string) (_ *File, err error) {
 	if host.Type != unix.EXT4_SUPER_MAGIC && host.Type != unix.XFS_SUPER_MAGIC {
 		return nil, errors.ErrUnsupported
 	}
+	if buffersDirectWrites(f.file) {
+		return nil, errors.ErrUnsupported
+	}
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, 1, uintptr(unsafe.Pointer(&f.context)), 0); errno != 0 {
 		return nil, os.NewSyscallError("io_setup", errno)
 	}
@@ -107,6 +110,14 @@ func Open(path string) (_ *File, err error) {
 	f.list[0] = &f.request
 	f.step = f.advance
 	return f, nil
+}
+
+// buffersDirectWrites reports whether the file is encrypted in software. ext4 then ignores O_DIRECT, and
+// io_submit itself waits for the disk, which the whole process must not do.
+func buffersDirectWrites(f *os.File) bool {
+	var st unix.Statx_t
+	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &st)
+	return err == nil && st.Attributes&unix.STATX_ATTR_ENCRYPTED != 0 && st.Dio_offset_align == 0
 }
 
 // WriteAt returns when p is on stable storage. Its address, its length and off must be multiples of

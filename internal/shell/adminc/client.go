@@ -168,6 +168,19 @@ func Survey[T any](ctx context.Context, c *Client, names []string, cmd string) [
 	return answers
 }
 
+// SurveyPatiently is Survey with the long timeout of Call.
+func SurveyPatiently[T any](ctx context.Context, c *Client, names []string, cmd string) []Answer[T] {
+	answers := make([]Answer[T], len(names))
+	Each(names, func(i int, name string) {
+		value, err := c.Call(ctx, name, cmd)
+		if err == nil {
+			err = json.Unmarshal(value, &answers[i].Value)
+		}
+		answers[i].Daemon, answers[i].Err = name, err
+	})
+	return answers
+}
+
 // Each calls f for all names in parallel.
 func Each(names []string, f func(i int, name string)) {
 	var wg sync.WaitGroup

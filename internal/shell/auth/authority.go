@@ -57,6 +57,9 @@ type AuthorityConfig struct {
 	Seed     string        // path of the SeedFile, which need not exist
 	Lifetime time.Duration // of certificates; 0: 30 days
 	Log      zerolog.Logger
+
+	// AdmitServer, if set, judges the fingerprints of the secrets that encrypt a joining server.
+	AdmitServer func(diskSecrets []string) error
 }
 
 // Authority is the part of a monitor that manages keys and signs certificates.
@@ -259,6 +262,11 @@ func (a *Authority) enrol(req request, from net.Addr) verdict {
 		return refuse(denied, "the join token is for clients only: join with --client")
 	case req.Role == wire.RoleAdmin:
 		return refuse(denied, "a join token enrols servers and clients, not administrators")
+	}
+	if req.Role == wire.RoleDaemon && a.cfg.AdmitServer != nil {
+		if err := a.cfg.AdmitServer(req.DiskSecrets); err != nil {
+			return refuse(denied, "%v", err)
+		}
 	}
 	id := wire.Identity{Name: req.Name, Role: req.Role}
 	issued, err := a.addHostKey(&id, req.Public)

@@ -22,14 +22,15 @@ type Enrolment struct {
 }
 
 // Enrol obtains a key with a join token. It tries again until ctx ends while no monitor leads.
-func Enrol(ctx context.Context, inner msgr.Network, token, name string, role wire.Role) (*Enrolment, error) {
+// An encrypted server gives the fingerprints of its secrets.
+func Enrol(ctx context.Context, inner msgr.Network, token, name string, role wire.Role, diskSecrets ...string) (*Enrolment, error) {
 	t, err := ParseToken(token)
 	if err != nil {
 		return nil, err
 	}
 	e := &Enrolment{}
 	e.Key, err = newKey(func(public []byte) (Issued, error) {
-		req := request{Secret: t.secret[:], Name: name, Role: role, Public: public}
+		req := request{Secret: t.secret[:], Name: name, Role: role, Public: public, DiskSecrets: diskSecrets}
 		d := dialler{serverName: caLabel(hex.EncodeToString(t.caHash[:])), check: t.checkServer}
 		v, err := askLeader(ctx, inner, t.Addrs, d, req)
 		e.Mons = v.Mons

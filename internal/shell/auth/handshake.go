@@ -38,6 +38,8 @@ type request struct {
 	Role   wire.Role `json:"role,omitempty"`
 	Public []byte    `json:"public,omitempty"`
 
+	DiskSecrets []string `json:"disk_secrets,omitempty"` // fingerprints of those that encrypt a joining server
+
 	CA       uint64 `json:"ca,omitempty"`       // a monitor that lacks this generation of the CA must not answer
 	Leader   bool   `json:"leader,omitempty"`   // only the leader may answer
 	Saved    uint64 `json:"saved,omitempty"`    // instead of a renewal: the key's file has this generation

@@ -19,6 +19,7 @@ type Config struct {
 	AuthKey, AuthDaemonKey string // PEM
 	AuthOptional           bool
 	AuthCertLifetime       time.Duration
+	SecretFrom             string
 
 	MonData, OSDData, MDSData       string
 	MonListen, OSDListen, MDSListen string

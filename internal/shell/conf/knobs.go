@@ -38,6 +38,8 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.AuthOptional }},
 	{Name: "auth_cert_lifetime", Group: "Security", Unit: "s", Def: "720h", Min: "2s", Max: "8760h", Doc: "Lifetime of the certificates that a monitor signs. They are renewed after half of it.",
 		field: func(c *Config) any { return &c.AuthCertLifetime }},
+	{Name: "secret_from", Group: "Security", Doc: "Secret that encrypts the disks: `file:PATH` or `command:COMMAND`. A server remembers the one that it was given, and needs no setting.",
+		field: func(c *Config) any { return &c.SecretFrom }},
 
 	{Name: "mon_data", Group: "Daemons", Doc: "Data directory of the monitor. `--data` overrides it.",
 		field: func(c *Config) any { return &c.MonData }},

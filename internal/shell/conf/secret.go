@@ -1,6 +1,19 @@
 package conf
 
-import "io/fs"
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// PrivateDir is the encrypted directory of a host, into which the name of its configuration leads.
+const PrivateDir = "private"
+
+// isLocked judges a path that leads to no file. A locked directory shows no plain names.
+func isLocked(path string) bool {
+	target, err := os.Readlink(path)
+	return err == nil && filepath.Dir(target) == PrivateDir
+}
 
 // HasKey reports whether the configuration holds a private key.
 func (c *Config) HasKey() bool { return c.AuthKey != "" || c.AuthDaemonKey != "" }

@@ -21,6 +21,8 @@ type Kind string
 const (
 	Backup  Kind = "capstan-monitor-backup 1"
 	OSDCopy Kind = "capstan-osd-maps 1"
+
+	SealedBackup Kind = "capstan-sealed-monitor-backup 1"
 )
 
 const maxBytes = 256 << 20
@@ -41,6 +43,12 @@ func (k Kind) Read(path string) ([]byte, error) {
 		return nil, err
 	}
 	return k.payload(path, b)
+}
+
+// Is reports whether path can be read, and begins like a file of this kind.
+func (k Kind) Is(path string) bool {
+	b, err := readFile(path)
+	return err == nil && bytes.HasPrefix(b, []byte(k+"\n"))
 }
 
 func readFile(path string) ([]byte, error) {

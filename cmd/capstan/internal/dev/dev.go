@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -67,6 +68,11 @@ func Open(dir string) (*Cluster, error) {
 	}
 	if m.Role != "dev" {
 		return nil, fmt.Errorf("%s belongs to %s (%s) and is not a directory of `capstan dev`", dir, m.Name, m.Role)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "capstan.conf")); err != nil { // it is locked after a reboot
+		if err := encryption.UnlockHost(context.Background(), dir, ""); err != nil {
+			return nil, err
+		}
 	}
 	d := &Cluster{Dir: dir, meta: m}
 	if d.Conf, err = conf.Load(d.ConfPath()); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 )
 
@@ -85,7 +86,7 @@ func AddOSD(ctx context.Context, dir string) (string, error) {
 	defer func() { _ = lock.Close() }()
 	name := osdName(d.Conf.OSDs)
 	d.Conf.OSDs++
-	if err := d.Conf.Save(d.ConfPath()); err != nil {
+	if err := encryption.SaveConf(d.Conf, d.Dir); err != nil {
 		return "", err
 	}
 	if err := d.spawn(name); err != nil {

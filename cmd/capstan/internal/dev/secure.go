@@ -3,6 +3,7 @@ package dev
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -32,7 +33,7 @@ func (d *Cluster) secure() error {
 	if c.AuthDaemonKey, err = seed.AddKey(wire.Identity{Name: "server.dev", Role: wire.RoleDaemon}); err != nil {
 		return err
 	}
-	if err := seed.Save(d.Dir); err != nil {
+	if err := seed.Save(encryption.PrivateDir(d.Dir)); err != nil {
 		return err
 	}
 	c.Path, c.AuthOptional = d.ConfPath(), false

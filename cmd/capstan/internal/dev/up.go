@@ -18,8 +18,10 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
@@ -32,7 +34,7 @@ func (d *Cluster) growStandbys(n int) error {
 		return fmt.Errorf("%s is a cluster with %d standbys, not %d: omit --standbys, or lower standbys in %s while it is down", d.Dir, d.Conf.Standbys, n, d.ConfPath())
 	}
 	d.Conf.Standbys = n
-	return d.Conf.Save(d.ConfPath())
+	return encryption.SaveConf(d.Conf, d.Dir)
 }
 
 // growRanks gives an existing cluster daemons for more ranks.
@@ -44,7 +46,7 @@ func (d *Cluster) growRanks(n int) error {
 		return fmt.Errorf("%s is a cluster with daemons for %d ranks, not %d: omit --ranks; `capstan fs set ranks %d` stops ranks, and their daemons stand by", d.Dir, d.Conf.Ranks, n, n)
 	}
 	d.Conf.Ranks = n
-	return d.Conf.Save(d.ConfPath())
+	return encryption.SaveConf(d.Conf, d.Dir)
 }
 
 // setRanks tells the monitors how many ranks there should be.
@@ -61,7 +63,10 @@ func (d *Cluster) setRanks(ctx context.Context) error {
 
 // Up creates a cluster in dir if there is none, and starts every daemon that is not running. An
 // existing cluster keeps its settings.
-func Up(ctx context.Context, dir string, over *conf.Overrides, secure bool) (*Cluster, error) {
+func Up(ctx context.Context, dir string, over *conf.Overrides, secure bool, source secret.Source) (*Cluster, error) {
+	if err := encryption.UnlockHost(ctx, dir, source); err != nil {
+		return nil, err
+	}
 	d, err := Open(dir)
 	if _, serr := os.Stat(filepath.Join(dir, datadir.MetaFile)); errors.Is(serr, fs.ErrNotExist) {
 		d, err = create(dir, over)
@@ -93,6 +98,9 @@ func Up(ctx context.Context, dir string, over *conf.Overrides, secure bool) (*Cl
 		return nil, err
 	}
 	defer func() { _ = lock.Close() }()
+	if err := encryption.OpenHost(ctx, d.Dir, source); err != nil {
+		return nil, err
+	}
 	if secure {
 		if err := d.secure(); err != nil {
 			return nil, err

@@ -46,6 +46,11 @@ func SetAddress(ctx context.Context, dir, address string) (change AddressChange,
 	if err != nil {
 		return change, err
 	}
+	if _, err := os.Stat(s.file(confName)); err != nil {
+		if err := (Setup{Dir: dir}).Unlock(ctx); err != nil {
+			return change, err
+		}
+	}
 	c, err := conf.Load(s.file(confName))
 	if err != nil {
 		return change, err

@@ -10,7 +10,7 @@ import (
 
 func TestSoleServerFollowsTheAddressOfItsHost(t *testing.T) {
 	o := Setup{Dir: t.TempDir(), Name: "solo", Advertise: "127.0.0.1:7000"}
-	if _, err := Init(o, time.Hour); err != nil {
+	if _, err := Init(t.Context(), o, time.Hour); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {

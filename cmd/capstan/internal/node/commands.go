@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/netaddr"
@@ -22,7 +23,7 @@ func (s *server) command(role, dir string, args ...string) []string {
 func (s *server) monCommand(context.Context) ([]string, error) {
 	st := s.state
 	begin := "--join"
-	if st.Founder && exists(st.file(auth.SeedFile)) { // the monitor deletes it once the cluster exists
+	if st.Founder && exists(filepath.Join(encryption.PrivateDir(st.dir), auth.SeedFile)) { // the monitor deletes it once the cluster exists
 		begin = "--pool-size=1"
 	}
 	raftAddr, err := netaddr.NextPort(st.Addr)
@@ -71,7 +72,12 @@ func (s *server) locate(d *disk) (id wire.OSDID, device string, err error) {
 	s.stateMu.Lock()
 	id = d.OSD
 	s.stateMu.Unlock()
-	device, err = store.LocateDevice(filepath.Join(s.state.dataDir(d, id), "store"))
+	dir := s.state.dataDir(d, id)
+	if encryption.DiskOf(dir) != "" {
+		device, err = encryption.LocateDevice(dir)
+	} else {
+		device, err = store.LocateDevice(filepath.Join(dir, "store"))
+	}
 	return id, device, err
 }
 
@@ -92,11 +98,19 @@ func (s *server) identify(ctx context.Context, d *disk) (id wire.OSDID, err erro
 			return 0, fmt.Errorf("the device of %s is missing, and %s is that of %s", osdName(d.OSD), d.Path, osdName(id))
 		}
 		d.OSD = id
-	case id == wire.NoOSD && blockdev.Is(d.Path) && exists(filepath.Join(s.state.dataDir(d, d.OSD), "store", "store.json")):
+	case id == wire.NoOSD && blockdev.Is(d.Path) && hasOwnDevice(s.state.dataDir(d, d.OSD)):
+		s.state.rememberKey(*d)
 		d.Disk = unnumbered()
 	case d.OSD != wire.NoOSD:
 		return d.OSD, nil
 	}
 	err = s.state.register(ctx, s.env, true)
 	return d.OSD, err
+}
+
+// hasOwnDevice reports whether a data directory belongs to a device that may come back. A conversion
+// blanks the device on purpose.
+func hasOwnDevice(dir string) bool {
+	hasStore := exists(filepath.Join(dir, "store", "store.json")) || encryption.DiskOf(dir) != ""
+	return hasStore && !encryption.IsGivenUp(dir)
 }

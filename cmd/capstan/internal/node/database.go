@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -58,6 +59,11 @@ func (s *state) placeDatabase(value string) error {
 		// Two copies would diverge, and a start from the older one would damage the store.
 		if moved, err := os.Stat(to); err != nil || !os.SameFile(old, moved) {
 			return fmt.Errorf("the log and database of %s are in %s: move that directory to %s first", osdName(d.OSD), from, to)
+		}
+	}
+	if s.encrypted && !exists(to) {
+		if err := encryption.Check(dir); err != nil {
+			return err
 		}
 	}
 	d.DB, d.Mount = dir, mountPoint(dir)

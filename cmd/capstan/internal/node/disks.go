@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/osd/server/store"
@@ -64,6 +65,11 @@ func (s *state) addDisk(path string, clusterID wire.UUID) error {
 	if d.OSD, err = d.owner(clusterID); err != nil {
 		return err
 	}
+	if s.encrypted && d.OSD == wire.NoOSD {
+		if err := encryption.Check(path); err != nil {
+			return err
+		}
+	}
 	if !blockdev.Is(path) {
 		d.Mount = mountPoint(path)
 	}
@@ -90,6 +96,7 @@ func (s *state) forgetDisk(path string) error {
 	if i < 0 {
 		return fmt.Errorf("--forget-osd %s: %w", path, errNoDisk)
 	}
+	s.rememberKey(*s.Disks[i])
 	s.Disks = slices.Delete(s.Disks, i, i+1)
 	return nil
 }
@@ -97,8 +104,10 @@ func (s *state) forgetDisk(path string) error {
 // owner reads which OSD the disk holds: wire.NoOSD if it is blank. The disk's own label counts,
 // because device names and mount points can change between boots.
 func (d *disk) owner(clusterID wire.UUID) (wire.OSDID, error) {
-	var name, of string
-	if blockdev.Is(d.Path) {
+	name, of, encrypted := encryption.OwnerOf(d.Path)
+	switch {
+	case encrypted:
+	case blockdev.Is(d.Path):
 		label, err := store.ReadDeviceLabel(d.Path)
 		if errors.Is(err, store.ErrNoStore) {
 			return wire.NoOSD, nil
@@ -106,7 +115,7 @@ func (d *disk) owner(clusterID wire.UUID) (wire.OSDID, error) {
 			return 0, err
 		}
 		name, of = label.Owner, label.Cluster.String()
-	} else {
+	default:
 		meta, err := datadir.ReadMeta(d.Path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return wire.NoOSD, d.checkBlank()

@@ -3,6 +3,7 @@
 //	D/capstan.conf   settings and keys; written last, so without it a set-up can start over
 //	D/server.json    the server's identity and disks
 //	D/mon.NAME/  D/mds.NAME/  D/osd.N/   the daemons' directories, or links to them
+//	D/private/       on an encrypted server: the file to which capstan.conf is a link
 //
 // The monitors decide a server's name, its OSD ids and whether it runs a monitor (mon/servers.go).
 // The server asks with keys that it has saved first, so every step can be repeated.

@@ -16,7 +16,9 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
+	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/base/supervise"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/shell/monlist"
@@ -35,6 +37,7 @@ type Options struct {
 	OSDDBs     []string // DEVICE=DIRECTORY
 	ForgetOSDs []string
 	Settings   conf.Overrides
+	SecretFrom secret.Source // to remember
 
 	KubeletFile string // in a pod: any file on kubelet's disk
 }
@@ -65,20 +68,29 @@ func Serve(ctx context.Context, o Options) error {
 		return fmt.Errorf("%s is not a server's directory: first run `capstan init`, or `capstan join` without --client", o.Dir)
 	}
 	return setup.locked(func() error {
+		if err := encryption.OpenHost(ctx, setup.Dir, o.SecretFrom); err != nil {
+			return err
+		}
 		s, err := openServer(setup.Dir, o)
 		if err != nil {
 			return err
 		}
 		defer s.forwardHangups()()
 		exporter := s.serveMetrics(ctx)
-		if err = s.run(ctx); errors.Is(err, errRetired) {
+		err = s.run(ctx)
+		retired := errors.Is(err, errRetired)
+		if retired {
 			s.env.Log.Info().Msg("this server is retired, and stops")
 			err = nil
 		} else if ctx.Err() != nil {
 			err = nil
 		}
 		// An MDS needs the OSDs to stop cleanly, and both need a monitor.
-		return errors.Join(err, exporter.Close(), s.stop("mds"), s.stop("osd"), s.stop("mon"))
+		err = errors.Join(err, exporter.Close(), s.stop("mds"), s.stop("osd"), s.stop("mon"))
+		if retired {
+			err = errors.Join(err, s.destroyAllKeys())
+		}
+		return err
 	})
 }
 
@@ -168,6 +180,9 @@ func (s *server) run(ctx context.Context) error {
 			return argv, err
 		})
 	}
+	watching, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	go s.watchForgotten(watching, mons) // not waited for: a failed disk may hang
 	var followed *clustermap.MonMap
 	for wait := time.Duration(0); sleep(ctx, wait); {
 		wait = followEvery

@@ -14,6 +14,8 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
+	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/shell/monlist"
@@ -34,6 +36,8 @@ type Setup struct {
 	OSDs      []string
 	OSDDBs    []string // DEVICE=DIRECTORY
 	Client    bool
+
+	SecretFrom secret.Source // empty: what the directory remembers, or no encryption
 }
 
 // ConfPath is the host's configuration file.
@@ -70,16 +74,23 @@ func (o *Setup) locked(f func() error) (err error) {
 
 // checkUnused refuses a directory with a configuration, or with a daemon's data that has lost it.
 func (o Setup) checkUnused() error {
+	if _, err := os.Readlink(o.ConfPath()); err == nil { // it leads nowhere while the host is locked
+		return o.errUsed(confName)
+	}
 	for _, pattern := range []string{confName, datadir.MetaFile, "*/" + datadir.MetaFile} {
 		found, err := fs.Glob(os.DirFS(o.Dir), pattern)
 		if err != nil {
 			return err
 		}
 		if found != nil {
-			return fmt.Errorf("%s already belongs to a cluster (it holds %s) and was left unchanged: `capstan server` runs it, and `capstan auth token` prints a join token", o.Dir, found[0])
+			return o.errUsed(found[0])
 		}
 	}
 	return nil
+}
+
+func (o Setup) errUsed(file string) error {
+	return fmt.Errorf("%s already belongs to a cluster (it holds %s) and was left unchanged: `capstan server` runs it, and `capstan auth token` prints a join token", o.Dir, file)
 }
 
 // newState checks the options of a server.
@@ -95,6 +106,7 @@ func (o Setup) newState() (*state, error) {
 		return nil, fmt.Errorf("--advertise: %w", err)
 	}
 	s := &state{dir: o.Dir, Format: stateFormat, ID: rand.Text(), Name: o.Name, Addr: addr}
+	s.encrypted = o.SecretFrom != "" || encryption.HasKey(o.Dir)
 	if err := s.addDisks(o.OSDs, wire.UUID{}); err != nil {
 		return s, err
 	}
@@ -102,13 +114,16 @@ func (o Setup) newState() (*state, error) {
 }
 
 // Init creates a cluster of one server and returns a join token. It starts nothing.
-func Init(o Setup, tokenTTL time.Duration) (token string, err error) {
+func Init(ctx context.Context, o Setup, tokenTTL time.Duration) (token string, err error) {
 	if err := o.checkUnused(); err != nil { // before the lock, which a running server holds
 		return "", err
 	}
 	err = o.locked(func() error {
 		s, err := o.newState()
 		if err = cmp.Or(o.checkUnused(), err); err != nil {
+			return err
+		}
+		if err := encryption.OpenHost(ctx, o.Dir, o.SecretFrom); err != nil {
 			return err
 		}
 		s.Founder, s.Joined, s.Monitor = true, true, true
@@ -120,7 +135,7 @@ func Init(o Setup, tokenTTL time.Duration) (token string, err error) {
 		if err := s.save(); err != nil {
 			return err
 		}
-		return c.Save(o.ConfPath())
+		return encryption.SaveConf(c, o.Dir)
 	})
 	return token, err
 }
@@ -139,13 +154,16 @@ func createKeys(c *conf.Config, s *state, tokenTTL time.Duration) (token string,
 	if token, err = seed.AddToken(c.MonAddrs, tokenTTL); err != nil {
 		return "", err
 	}
-	return token, seed.Save(s.dir)
+	return token, seed.Save(encryption.PrivateDir(s.dir))
 }
 
 // Join enrols a host and returns its name. Repeating it completes or confirms an earlier attempt.
 func Join(ctx context.Context, o Setup, token string) (name string, err error) {
 	parsed, err := auth.ParseToken(token)
 	if err != nil {
+		return "", err
+	}
+	if err := o.Unlock(ctx); err != nil {
 		return "", err
 	}
 	if s, err := loadState(o.Dir); err == nil && s.Joined && exists(o.ConfPath()) {
@@ -168,6 +186,9 @@ func Join(ctx context.Context, o Setup, token string) (name string, err error) {
 func (o Setup) checkUnchanged(s *state) error {
 	if addr, err := netaddr.Monitor(cmp.Or(o.Advertise, s.Addr)); err != nil || !netaddr.Same(addr, s.Addr) || !strings.HasPrefix(s.Name, o.Name) {
 		return fmt.Errorf("%s has already joined as %s at %s: the name cannot change, and `capstan server set-address` changes the address", o.Dir, s.Name, s.Addr)
+	}
+	if o.SecretFrom != "" && !s.encrypted {
+		return fmt.Errorf("%s has already joined: encrypt it with `capstan server --secret-from`", o.Dir)
 	}
 	for _, path := range o.OSDs {
 		if abs, err := filepath.Abs(path); err != nil || s.findDisk(abs) < 0 {
@@ -211,6 +232,9 @@ func (o Setup) joinServer(ctx context.Context, token string, parsed auth.Token) 
 // enrol trades the token for a key and writes the configuration, unless there is one.
 func (o Setup) enrol(ctx context.Context, token string, parsed auth.Token) (*conf.Config, error) {
 	if exists(o.ConfPath()) {
+		if err := encryption.OpenHost(ctx, o.Dir, o.SecretFrom); err != nil {
+			return nil, err
+		}
 		return o.enrolled(parsed)
 	}
 	if err := o.checkUnused(); err != nil {
@@ -221,14 +245,22 @@ func (o Setup) enrol(ctx context.Context, token string, parsed auth.Token) (*con
 	if o.Client {
 		kind, role, key = "client", wire.RoleClient, &c.AuthKey
 	}
-	ctx, cancel := context.WithTimeout(ctx, enrolTimeout)
-	defer cancel()
-	e, err := auth.Enrol(ctx, msgr.TCP(), token, auth.KeyName(kind, o.Name), role)
+	fingerprints, err := o.fingerprints(ctx)
 	if err != nil {
 		return nil, err
 	}
+	enrolling, cancel := context.WithTimeout(ctx, enrolTimeout)
+	defer cancel()
+	e, err := auth.Enrol(enrolling, msgr.TCP(), token, auth.KeyName(kind, o.Name), role, fingerprints...)
+	if err != nil {
+		return nil, err
+	}
+	// Only now, so that a secret which the monitors refuse leaves no key file.
+	if err := encryption.OpenHost(ctx, o.Dir, o.SecretFrom); err != nil {
+		return nil, err
+	}
 	c.Cluster, c.MonAddrs, *key = e.Cluster, monlist.AddrsOf(e.Mons), e.Key
-	return c, c.Save(o.ConfPath())
+	return c, encryption.SaveConf(c, o.Dir)
 }
 
 // enrolled loads an existing configuration, which must be one that this join could have written.
@@ -245,8 +277,8 @@ func (o Setup) enrolled(token auth.Token) (*conf.Config, error) {
 	return c, nil
 }
 
-// exists is false only if the path is known to be absent.
+// exists is false only if the name is known to be absent. A link into a locked directory exists.
 func exists(path string) bool {
-	_, err := os.Stat(path)
+	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -21,11 +22,15 @@ const (
 	confName    = "capstan.conf"
 	stateName   = "server.json"
 	stateFormat = 1
+
+	// encryptedFormat makes older releases refuse an encrypted server. They would add plain stores.
+	encryptedFormat = 2
 )
 
 // state is what a server keeps about itself.
 type state struct {
-	dir string
+	dir       string
+	encrypted bool // new disks must allow encryption
 
 	Format  int     `json:"format"`
 	ID      string  `json:"id"`
@@ -35,10 +40,12 @@ type state struct {
 	Joined  bool    `json:"joined"`  // the monitors have confirmed Name and Addr
 	Monitor bool    `json:"monitor"` // start one without asking: the quorum may depend on it
 	Disks   []*disk `json:"disks"`
+
+	Forgotten []*disk `json:"forgotten,omitempty"` // encrypted disks, until they are retired or gone
 }
 
 func loadState(dir string) (*state, error) {
-	s := &state{dir: dir}
+	s := &state{dir: dir, encrypted: encryption.HasKey(dir)}
 	b, err := smallfile.Read(s.file(stateName), maxStateMiB)
 	if err != nil {
 		return nil, err
@@ -46,8 +53,8 @@ func loadState(dir string) (*state, error) {
 	if err := json.Unmarshal(b, s); err != nil {
 		return nil, fmt.Errorf("%s: %w", s.file(stateName), err)
 	}
-	if s.Format != stateFormat {
-		return nil, fmt.Errorf("%s has format %d, and this program reads format %d", s.file(stateName), s.Format, stateFormat)
+	if s.Format != stateFormat && s.Format != encryptedFormat {
+		return nil, fmt.Errorf("%s has format %d, and this program reads up to format %d", s.file(stateName), s.Format, encryptedFormat)
 	}
 	return s, nil
 }
@@ -64,6 +71,9 @@ func NameIn(dir string) (string, error) {
 func (s *state) file(name string) string { return filepath.Join(s.dir, name) }
 
 func (s *state) save() error {
+	if s.encrypted {
+		s.Format = encryptedFormat
+	}
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/monbackup"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
@@ -34,7 +35,11 @@ type RestoreOptions struct {
 // RestoreMonitor fills a monitor's data directory from a backup and the OSDs' maps. It returns the
 // restored state and the OSDs that it went without.
 func RestoreMonitor(ctx context.Context, e *connect.Env, o RestoreOptions) (state mon.State, missing []string, err error) {
-	if state, err = monbackup.Load(o.Backup); err != nil {
+	source, err := encryption.SourceOf(e.Conf)
+	if err != nil {
+		return state, nil, err
+	}
+	if state, err = monbackup.Load(ctx, o.Backup, source); err != nil {
 		return state, nil, err
 	}
 	if err := checkRestore(ctx, e, o, state); err != nil {
@@ -58,8 +63,15 @@ func RestoreMonitor(ctx context.Context, e *connect.Env, o RestoreOptions) (stat
 		return state, nil, err
 	}
 	defer dir.Close()
+	store, err := encryption.OpenStore(ctx, dir, source)
+	if err != nil {
+		return state, nil, err
+	}
 	// The mark comes first: after a crash, the monitor refuses to start a new cluster here.
 	if err := errors.Join(datadir.MarkServed(dir), os.RemoveAll(dir.File("store.new"))); err != nil {
+		return state, nil, err
+	}
+	if err := store.MakeDir(dir.File("store.new")); err != nil {
 		return state, nil, err
 	}
 	if err := monserver.Restore(dir.File("store.new"), o.Name, state); err != nil {

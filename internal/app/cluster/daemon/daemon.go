@@ -17,6 +17,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
 	"github.com/capstan-fs/capstan/internal/app/cluster/settings"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
@@ -42,6 +43,7 @@ type Daemon struct {
 	env           *connect.Env
 	settings      *settings.Tracker
 	instance      wire.Instance // of an OSD or MDS
+	encryption    *encryption.Agent
 }
 
 // RecordCrashes keeps the trace of a crash of this process in an OSD's directory. It is for a
@@ -98,6 +100,7 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 		d.admin.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text(name, d.source) })
 		d.admin.Register("version", func(json.RawMessage) (any, error) { return Release, nil })
 		d.admin.Register("config", func(json.RawMessage) (any, error) { return d.settings.Report(), nil })
+		d.addEncryptedMetric()
 		e.Metrics.Add(name, d.source)
 		path := e.Conf.AdminSocket
 		if path == "" {

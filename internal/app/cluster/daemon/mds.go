@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	"github.com/capstan-fs/capstan/wire"
@@ -13,6 +14,11 @@ import (
 // StartMDS starts a metadata daemon; the monitors give it a rank.
 func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
 	return start(ctx, e, dir, "mds", "mds."+name, func(d *Daemon) error {
+		source, err := encryption.SourceOf(e.Conf)
+		if err != nil {
+			return err
+		}
+		d.serveEncryption(ctx, encryption.NewAgent(e.Conf, source))
 		base := mdsserver.Config{
 			Net: e.Net, Name: name, Listen: listen,
 			MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Cluster: e.Conf.Cluster, Admin: d.admin,

@@ -15,8 +15,8 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
-	"github.com/capstan-fs/capstan/internal/app/cluster/monbackup"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
@@ -90,6 +90,9 @@ func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datad
 // With an empty directory the monitor creates the cluster or joins it.
 func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
 	return start(ctx, e, dir, "mon", "mon."+name, func(d *Daemon) error {
+		if err := d.openMonStore(ctx); err != nil {
+			return err
+		}
 		mons, at, err := quorum(ctx, e, name, d.dir)
 		if err != nil {
 			return err
@@ -110,7 +113,8 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			Net: e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: connect.NewInstance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
-			KeySeed: filepath.Join(dir, "..", auth.SeedFile), CertLifetime: e.Conf.AuthCertLifetime,
+			KeySeed:      filepath.Join(encryption.PrivateDir(filepath.Join(dir, "..")), auth.SeedFile),
+			CertLifetime: e.Conf.AuthCertLifetime, AdmitServer: d.admitServer,
 			Settings: monSettings(e.Conf), RequireLevel: d.dir.RequireLevel, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
 		})
 		if err != nil {
@@ -138,7 +142,7 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		})
 		d.admin.Register("raft", func(json.RawMessage) (any, error) { return run.RaftState(), nil })
 		d.admin.Register("backup", func(json.RawMessage) (any, error) {
-			return monbackup.Snapshot{Index: run.RaftState().Applied, State: run.State().Encode()}, nil
+			return d.backup(ctx, run.RaftState().Applied, run.State())
 		})
 		d.source = source
 		d.followSettings(run.ClusterSettings, func(c *conf.Config) { run.Tune(monSettings(c)) })

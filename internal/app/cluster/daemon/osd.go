@@ -3,10 +3,12 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
@@ -20,19 +22,24 @@ import (
 func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (*Daemon, error) {
 	name := fmt.Sprintf("osd.%d", id)
 	d, err := start(ctx, e, dir, "osd", name, func(d *Daemon) error {
+		device, err := d.openOSDStore(ctx)
+		if err != nil {
+			return errors.Join(err, encryption.CloseDevice(dir))
+		}
 		run, err := osdserver.Start(ctx, osdserver.Config{
 			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Admin: d.admin,
 			Cluster: e.Conf.Cluster, Log: e.Log.With().Str("daemon", name).Logger(),
 			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: osdClass(e, dir),
-			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: e.Conf.OSDDevice},
+			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: device},
 			Slow:  e.Conf.SlowOp, MapsFile: d.dir.File(mapfile.Name),
 			Core: osdCore(e.Conf),
 		})
 		if err != nil {
-			return explainStartError(name, listen, "osd_listen", err)
+			return errors.Join(explainStartError(name, listen, "osd_listen", err), encryption.CloseDevice(dir))
 		}
 		d.Addr, d.close, d.Failed, d.instance = run.Addr(), watchOSD(d, run), run.Failed(), run.Instance()
 		d.source = osdMetrics(run)
+		d.encryptOSD(ctx, run)
 		run.Register(d.admin)
 		d.followSettings(run.ClusterSettings, func(c *conf.Config) {
 			run.Tune(osdCore(c), c.SlowOp)
@@ -59,7 +66,7 @@ func watchOSD(d *Daemon, run *osdserver.Daemon) (stop func() error) {
 		return c.BadBlocks + c.BadPairs
 	}, d.env.Log).serve(d.admin)
 	state := run.StoreState()
-	running := wire.OSDNote{ID: wire.OSDID(run.Instance().Num), Instance: run.Instance(), Host: state.Host, Device: cmp.Or(state.Device, d.dir.Path)}
+	running := wire.OSDNote{ID: wire.OSDID(run.Instance().Num), Instance: run.Instance(), Host: state.Host, Device: cmp.Or(encryption.DiskOf(d.dir.Path), state.Device, d.dir.Path)}
 	var noting sync.WaitGroup
 	noting.Go(func() { exits.Note(d.env, &running) })
 	return sync.OnceValue(func() error {

@@ -41,8 +41,17 @@ func newestFormatOf(role string) int {
 	if role == "mon" {
 		return int(wire.CurrentLevel)
 	}
+	if role == "osd" {
+		return encryptedFormat
+	}
 	return Format
 }
+
+// encryptedFormat is the least format of an encrypted directory. Releases up to 0.3.0 read 3.
+const encryptedFormat = 4
+
+// RequireEncryption makes releases that cannot unlock an OSD's or a monitor's directory refuse it.
+func (d *Dir) RequireEncryption() error { return d.requireFormat(encryptedFormat) }
 
 // RaiseFormat makes older programs refuse dir, before anything is written that they cannot read.
 func (m *Meta) RaiseFormat(dir string) error {
@@ -55,12 +64,14 @@ func (m *Meta) RaiseFormat(dir string) error {
 
 // RequireLevel makes monitors of a lower protocol level refuse the directory: its format becomes
 // the number of the level.
-func (d *Dir) RequireLevel(level wire.Level) error {
+func (d *Dir) RequireLevel(level wire.Level) error { return d.requireFormat(int(level)) }
+
+func (d *Dir) requireFormat(format int) error {
 	m, err := ReadMeta(d.Path)
-	if err != nil || m.Format >= int(level) {
+	if err != nil || m.Format >= format {
 		return err
 	}
-	m.Format = int(level)
+	m.Format = format
 	return WriteMeta(d.Path, m)
 }
 

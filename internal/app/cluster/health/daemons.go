@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/watch"
@@ -51,6 +52,11 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	var daemons []string
 	if !c.ClientKey {
 		daemons = c.Names("")
+		wg.Go(func() {
+			for _, w := range EncryptionOf(adminc.Survey[encryption.Report](ctx, c, daemons, encryption.CommandReport)).Warnings() {
+				add(w)
+			}
+		})
 		wg.Go(func() {
 			for _, w := range skewWarnings(readClocks(ctx, c)) {
 				add(w)

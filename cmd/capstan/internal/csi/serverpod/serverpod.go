@@ -71,7 +71,7 @@ func Serve(ctx context.Context, o Options) error {
 			}
 		}
 	}()
-	return node.Serve(ctx, node.Options{Dir: o.Dir, OSDs: o.OSDs, Settings: o.Settings, KubeletFile: kubeletFile})
+	return node.Serve(ctx, node.Options{Dir: o.Dir, OSDs: o.OSDs, Settings: o.Settings, SecretFrom: o.SecretFrom, KubeletFile: kubeletFile})
 }
 
 func pause(ctx context.Context) bool {
@@ -84,6 +84,9 @@ func pause(ctx context.Context) bool {
 }
 
 func (s *server) setUp(ctx context.Context) error {
+	if err := s.Unlock(ctx); err != nil {
+		return err
+	}
 	if s.Complete() {
 		return s.FollowAdvertise(ctx)
 	}
@@ -96,7 +99,7 @@ func (s *server) setUp(ctx context.Context) error {
 	case s.Name != s.Founder:
 		return fmt.Errorf("the server on %s has not created the cluster", s.Founder)
 	}
-	_, err = node.Init(s.Setup, tokenTTL)
+	_, err = node.Init(ctx, s.Setup, tokenTTL)
 	return err
 }
 
