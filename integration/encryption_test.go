@@ -222,6 +222,7 @@ func TestWrongOrMissingSecretChangesNothing(t *testing.T) {
 	s.StartWith(`--secret-from "command:cat $PWD/secret"`)
 	c.AwaitHealthy()
 	wantAnswer(t, c.Admin, "capstan encryption status", "9 of 9 places are encrypted")
+	wantAnswer(t, c.Admin, "capstan health --json", `"encrypted": 9`)
 	wantAnswer(t, c.Admin, "capstan metrics osd.1", `capstan_encrypted{daemon="osd.1"} 1`)
 	checkMarkers(client.Node)
 
@@ -316,11 +317,11 @@ func TestConversionWhileAClientWrites(t *testing.T) {
 	c, client := markedSite(t, false)
 	wantRefusal(t, c.Admin, "capstan encryption convert", "restart each server with --secret-from")
 	ca := c.Admin.Must("capstan auth ca")
-	client.Must(`(for ((n = 0; ; n++)); do
+	client.Must(`bash -c 'for ((n = 0; ; n++)); do
 		yes $n | head -c 100k | dd of=mnt/load$((n % 8)) conv=fsync status=none && yes $n | head -c 100k | cmp - mnt/load$((n % 8)) || break
 		[ ! -e stop ] || { touch stopped; break; }
 		sleep 0.2
-	done) &`)
+	done' &`)
 
 	seed := uint64(site.Number(t, "SEED", int(time.Now().Unix())))
 	victim, repair := site.Conversion.Inject(site.Injector{Cluster: c, Rand: rand.New(rand.NewPCG(seed, 0))})

@@ -9,6 +9,7 @@ description: |-
   Distributed POSIX file system
   The Capstan servers, FUSE client, S3 gateway and administration tools.
 recommends: [fuse3, logrotate]
+suggests: [cryptsetup]
 umask: 0o022
 scripts:
   postinstall: deploy/package/reload.sh

@@ -12,6 +12,7 @@ import (
 var debianPackages = map[string]string{
 	"bsdtar":          "libarchive-tools",
 	"chattr":          "e2fsprogs",
+	"cryptsetup":      "cryptsetup-bin",
 	"dpkg-deb":        "dpkg",
 	"findmnt":         "util-linux",
 	"flock":           "util-linux",

@@ -16,6 +16,10 @@ servers:
   # The most that an OSD may store, such as 500GiB. The default is nine tenths of its file system.
   # On kubelet's own disk it is half of the space that is left until kubelet evicts pods.
   osdSize: ""
+  # A Secret whose entry "secret" encrypts the servers' disks; `capstan encryption new-secret` prints
+  # one. dataDir and disks must be on ext4 with the feature "encrypt", or on LUKS. Keep a copy outside
+  # Kubernetes: without it all data is lost.
+  encryptionSecret: ""
   # Keeps the servers on this tag when image.tag changes.
   imageTag: ""
   # With OnDelete, a change restarts no server until you delete its pod.

@@ -53,6 +53,9 @@ spec:
             {{- range $servers.disks }}
             - --osd={{ . }}
             {{- end }}
+            {{- if $servers.encryptionSecret }}
+            - --secret-from=file:/run/capstan-encryption/secret
+            {{- end }}
             {{- with $servers.osdSize }}
             - --osd-size={{ . }}
             {{- end }}
@@ -82,12 +85,19 @@ spec:
           resources: {{ toJson $servers.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/capstan}
+            {{- if $servers.encryptionSecret }}
+            - {name: encryption, mountPath: /run/capstan-encryption, readOnly: true}
+            {{- end }}
             {{- range $i, $dir := $servers.disks }}
             - {name: disk-{{ $i }}, mountPath: {{ quote $dir }}}
             {{- end }}
       volumes:
         - name: data
           hostPath: {path: {{ quote $servers.dataDir }}, type: DirectoryOrCreate}
+        {{- with $servers.encryptionSecret }}
+        - name: encryption # kubelet keeps it in memory, and follows changes
+          secret: {secretName: {{ quote . }}, defaultMode: 0400}
+        {{- end }}
         {{- range $i, $dir := $servers.disks }}
         - name: disk-{{ $i }}
           hostPath: {path: {{ quote $dir }}, type: Directory}

@@ -32,11 +32,11 @@ func TestDirectoryBelongsToOneDaemon(t *testing.T) {
 	_, err = Claim(dir, us, "osd", "osd.1")
 	errtest.Contains(t, err, "belongs to osd.0", "osd.1")
 
-	if err := WriteMeta(dir, Meta{Cluster: us.String(), Role: "osd", Name: "osd.0", Format: Format + 1}); err != nil {
+	if err := WriteMeta(dir, Meta{Cluster: us.String(), Role: "osd", Name: "osd.0", Format: encryptedFormat + 1}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = Claim(dir, us, "osd", "osd.0")
-	errtest.Contains(t, err, dir, "data format 4", "newer capstan")
+	errtest.Contains(t, err, dir, "data format 5", "newer capstan")
 	if err := os.WriteFile(filepath.Join(dir, MetaFile), []byte("\x00\x01"), 0o644); err != nil {
 		t.Fatal(err)
 	}

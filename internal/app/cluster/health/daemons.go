@@ -20,7 +20,7 @@ import (
 )
 
 // daemonHealth asks daemons and local mounts what the maps do not say.
-func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmount.Info) []Warning {
+func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmount.Info) (_ []Warning, encrypted *EncryptedPlaces) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := []Warning{}
@@ -53,7 +53,9 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	if !c.ClientKey {
 		daemons = c.Names("")
 		wg.Go(func() {
-			for _, w := range EncryptionOf(adminc.Survey[encryption.Report](ctx, c, daemons, encryption.CommandReport)).Warnings() {
+			e := EncryptionOf(adminc.Survey[encryption.Report](ctx, c, daemons, encryption.CommandReport))
+			encrypted = e.count()
+			for _, w := range e.Warnings() {
 				add(w)
 			}
 		})
@@ -103,7 +105,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	// Each rank reports the same client.
 	return slices.CompactFunc(out, func(a, b Warning) bool {
 		return a.Code == "CLIENT_SILENT" && b.Code == a.Code && b.Subject == a.Subject
-	})
+	}), encrypted
 }
 
 // warmUp is how long a process may be slow after it starts, while it waits for others to start.

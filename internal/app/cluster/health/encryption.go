@@ -78,6 +78,19 @@ func (e *Encryption) Plain() []Place {
 	return slices.DeleteFunc(slices.Clone(e.Places), func(p Place) bool { return !p.IsPlain() })
 }
 
+// EncryptedPlaces counts the directories and disks of the daemons that answer.
+type EncryptedPlaces struct {
+	Encrypted int `json:"encrypted"`
+	Total     int `json:"total"`
+}
+
+func (e *Encryption) count() *EncryptedPlaces {
+	if len(e.Sources) == 0 {
+		return nil
+	}
+	return &EncryptedPlaces{Encrypted: len(e.Places) - len(e.Plain()), Total: len(e.Places)}
+}
+
 // Secrets lists the fingerprints of the secrets that places need, or that sources would use for new ones.
 func (e *Encryption) Secrets() (fingerprints []string) {
 	for _, p := range e.Places {

@@ -30,6 +30,8 @@ type Report struct {
 	Warnings []Warning `json:"warnings"`
 	Note     string    `json:"note,omitempty"`    // what was not checked
 	Damaged  []Damage  `json:"damaged,omitempty"` // the objects of OBJECT_DAMAGED
+
+	Encryption *EncryptedPlaces `json:"encryption,omitempty"` // nil if no daemon has a secret
 }
 
 // Exit returns the exit status that monitoring plugins expect: 0 ok, 1 warn, 2 error.
@@ -48,12 +50,12 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 
 // Check adds what the daemons and this host's mounts say to the monitors' warnings.
 func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
-	ofDaemons := daemonHealth(ctx, c, func() []localmount.Info { return localmount.OfCluster(ctx, s.Cluster) })
+	ofDaemons, encrypted := daemonHealth(ctx, c, func() []localmount.Info { return localmount.OfCluster(ctx, s.Cluster) })
 	h := healthOf(slices.Concat(s.Warnings, ofDaemons, s.upgradeWarnings(ctx, c)))
 	if h.Warnings == nil {
 		h.Warnings = []Warning{} // JSON has a list
 	}
-	h.Damaged = s.damaged
+	h.Damaged, h.Encryption = s.damaged, encrypted
 	explainSpace(ctx, c, h.Warnings)
 	if c.ClientKey {
 		h.Note = connect.DaemonsNotChecked
@@ -71,7 +73,8 @@ func BeyondMaps(ctx context.Context, e *connect.Env) (ofStatus, ofDaemons []Warn
 	c := e.Admin(ctx, "")
 	c.LongWaits, c.Pool = true, &admin.Pool{}
 	ofStatus = slices.DeleteFunc(s.Warnings, func(w Warning) bool { return slices.Contains(s.ofMaps, w) })
-	ofDaemons = append(daemonHealth(ctx, c, func() []localmount.Info { return nil }), s.upgradeWarnings(ctx, c)...)
+	ofDaemons, _ = daemonHealth(ctx, c, func() []localmount.Info { return nil })
+	ofDaemons = append(ofDaemons, s.upgradeWarnings(ctx, c)...)
 	return ofStatus, ofDaemons, cmp.Or(c.Maps().Err, ctx.Err()) // a daemon that was not asked would seem to be well
 }
 
