@@ -226,6 +226,11 @@ func TestWrongOrMissingSecretChangesNothing(t *testing.T) {
 	wantAnswer(t, c.Admin, "capstan metrics osd.1", `capstan_encrypted{daemon="osd.1"} 1`)
 	checkMarkers(client.Node)
 
+	const keyFile = stateDir + "/osd.1/sealed-keys.json"
+	s.Must(`sed -i.good 's/"sealed": "Y/"sealed": "Z/' ` + keyFile)
+	wantRefusal(t, c.Admin, "capstan encryption status", "osd.1/sealed-keys.json is damaged")
+	s.Must("mv " + keyFile + ".good " + keyFile)
+
 	s.Stop(syscall.SIGTERM)
 	s.Must("cp secret var/secret")
 	s.StartWith("--secret-from file:$PWD/var/secret")
@@ -316,6 +321,7 @@ func TestRetiringDestroysKeys(t *testing.T) {
 func TestConversionWhileAClientWrites(t *testing.T) {
 	c, client := markedSite(t, false)
 	wantRefusal(t, c.Admin, "capstan encryption convert", "restart each server with --secret-from")
+	c.Admin.Must("capstan auth revoke marker-of-a-key") // or the new CA would wait for its file
 	ca := c.Admin.Must("capstan auth ca")
 	client.Must(`bash -c 'for ((n = 0; ; n++)); do
 		yes $n | head -c 100k | dd of=mnt/load$((n % 8)) conv=fsync status=none && yes $n | head -c 100k | cmp - mnt/load$((n % 8)) || break
@@ -343,4 +349,22 @@ func TestConversionWhileAClientWrites(t *testing.T) {
 	if got := foundIn(t, markers, imagesOf(c.Servers...)...); got != nil {
 		t.Errorf("the disks show %q", got)
 	}
+}
+
+func TestAnOrdinaryUserRunsAnEncryptedTestCluster(t *testing.T) {
+	h := harness.NewLAN(t).Add("node1")
+	const mount = "mount -o loop disk.img var"
+	h.Must("chmod 755 .. && mkfs.ext4 -q -O encrypt -E root_owner=65534:65534 disk.img 512M && mkdir var && " + mount)
+	defer awaitSuccess(t, h, "umount var")
+	h.Must("capstan encryption new-secret >secret")
+	user := harness.Need(t, "setpriv") + " --reuid 65534 --regid 65534 --clear-groups " + programForUsers(t)
+	up, down := user+" dev up --secure --osds 1 --osd-size 64MiB --dir $PWD/var/dev", user+" dev down --dir $PWD/var/dev"
+	defer h.Must(down)
+
+	h.Must(up + site.SecretFlag)
+	h.Must(down)
+	awaitSuccess(t, h, "umount var")
+	h.Must(mount + " && test ! -e var/dev/capstan.conf")
+	h.Must(up)
+	wantAnswer(t, h, user+" encryption status --conf var/dev/capstan.conf", "3 of 3 places are encrypted")
 }

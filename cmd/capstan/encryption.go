@@ -133,6 +133,9 @@ First restart each server with --secret-from. If it is interrupted, repeat it.`}
 		if ctx.Err() != nil {
 			err = errors.New("interrupted: the cluster refills what was erased, and `capstan encryption convert` does the rest")
 		}
+		if err != nil && rebuilt != nil {
+			err = fmt.Errorf("%w\nso far, %s were told to erase their plain stores", err, strings.Join(rebuilt, ", "))
+		}
 		if err != nil {
 			return nil, "", err
 		}

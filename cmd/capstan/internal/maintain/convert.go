@@ -62,7 +62,8 @@ func plainOSDs(e *health.Encryption) (ids []wire.OSDID, _ error) {
 	for _, p := range e.Plain() {
 		var id wire.OSDID
 		if _, err := fmt.Sscanf(p.Holds, "osd.%d", &id); err != nil {
-			return nil, fmt.Errorf("%s in %s on %s is not encrypted: restart that server with --secret-from, and read its log if you have", p.Holds, p.Path, p.Host)
+			return nil, fmt.Errorf("%s in %s on %s is not encrypted: restart that server with --secret-from; "+
+				"if you have, read its log, or delete the directory if that monitor was removed", p.Holds, p.Path, p.Host)
 		}
 		ids = append(ids, id)
 	}

@@ -41,7 +41,8 @@ type PlaceReport struct {
 	Holds     string      `json:"holds"` // a daemon's name, or "keys" for the host's configuration
 	Path      string      `json:"path"`
 	Method    Method      `json:"method"`
-	Secret    string      `json:"secret,omitempty"` // the fingerprint of the one that seals its key
+	Secret    string      `json:"secret,omitempty"`  // the fingerprint of the one that seals its key
+	Problem   string      `json:"problem,omitempty"` // why its key file would not open it
 	Converted *Conversion `json:"converted,omitempty"`
 }
 
@@ -115,10 +116,11 @@ func (a *Agent) Fingerprints() ([]string, error) {
 	return a.fingerprints, a.problem
 }
 
-// Report looks at the daemon's places. If fresh, it waits for the secret's command.
+// Report looks at the daemon's places. If fresh, it waits for the secret's command and tries the keys.
 func (a *Agent) Report(ctx context.Context, fresh bool) (r Report, err error) {
+	var secrets secret.List
 	if fresh && a.HasSource() {
-		_, _ = a.Secrets(ctx) // it keeps the result
+		secrets, _ = a.Secrets(ctx) // Fingerprints returns the error
 	}
 	r.HasSource = a.HasSource()
 	if r.Secrets, err = a.Fingerprints(); err != nil {
@@ -135,22 +137,46 @@ func (a *Agent) Report(ctx context.Context, fresh bool) (r Report, err error) {
 		return r, err
 	}
 	r.Places = append(r.Places, ofHost...)
+	if secrets.Fingerprints() != nil {
+		tryKeys(r.Places, secrets)
+	}
 	r.Exposed, err = a.exposedFile(r.Places)
 	return r, err
 }
 
-// describe reports the directory inner, whose key file is in dir if it has one.
-func describe(holds, dir, inner string) (p PlaceReport, err error) {
-	p = PlaceReport{Holds: holds, Path: dir}
-	if p.Method, err = methodOf(inner); err != nil {
-		return p, err
+func describe(holds string, p place) (r PlaceReport, err error) {
+	r = PlaceReport{Holds: holds, Path: p.dir}
+	if r.Method, err = methodOf(p.inner); err != nil {
+		return r, err
 	}
-	if p.Converted, err = readConversion(dir); err != nil || !HasKey(dir) {
-		return p, err
+	var record keyRecord
+	if HasKey(p.dir) {
+		record, err = readKeyFile(p.keyPath())
+	} else {
+		err = p.checkKeyNotLost()
 	}
-	record, err := readKeyFile(place{dir: dir}.keyPath())
-	p.Secret = record.Secret
-	return p, err
+	if err != nil {
+		r.Problem = err.Error()
+	}
+	r.Secret = record.Secret
+	r.Converted, err = readConversion(p.dir)
+	return r, err
+}
+
+// tryKeys opens the key files, and notes those that fail.
+func tryKeys(places []PlaceReport, secrets secret.List) {
+	for i, p := range places {
+		if !p.HasKeyFile() {
+			continue
+		}
+		record, err := readKeyFile(place{dir: p.Path}.keyPath())
+		if err == nil {
+			_, err = record.open(secrets)
+		}
+		if err != nil {
+			places[i].Problem = err.Error()
+		}
+	}
 }
 
 // StorePlaces reports the daemon's own directory and disk.
@@ -161,7 +187,7 @@ func (a *Agent) StorePlaces() ([]PlaceReport, error) {
 	a.mu.Lock()
 	device := a.device
 	a.mu.Unlock()
-	dir, err := describe(a.name, a.store, storePlace(a.store).inner)
+	dir, err := describe(a.name, storePlace(a.store))
 	if err != nil || device == "" {
 		return []PlaceReport{dir}, err
 	}
@@ -189,20 +215,20 @@ func (a *Agent) hostPlaces() (places []PlaceReport, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		keys, err := describe(HoldsKeys, dir, filepath.Dir(file))
+		keys, err := describe(HoldsKeys, place{dir, filepath.Dir(file)})
 		if err != nil {
 			return nil, err
 		}
 		places = append(places, keys)
 	}
-	monitors, err := fs.Glob(os.DirFS(dir), "mon.*/"+KeyFile)
-	for _, keyFile := range monitors {
-		name := filepath.Dir(keyFile)
+	monitors, err := fs.Glob(os.DirFS(dir), "mon.*/"+storeDir)
+	for _, store := range monitors {
+		name := filepath.Dir(store)
 		p := storePlace(filepath.Join(dir, name))
-		if p.dir == a.store || !exists(p.inner) {
+		if p.dir == a.store {
 			continue
 		}
-		monitor, err := describe(name, p.dir, p.inner)
+		monitor, err := describe(name, p)
 		if err != nil {
 			return nil, err
 		}

@@ -49,7 +49,7 @@ var codes = []codeInfo{
 	{"CA_EXPOSED", sevWarn, "A removed server ran a monitor, so its disk holds the CA's private key, which gives full access.", "run `capstan auth replace-ca`"},
 	{"CA_REPLACING", sevWarn, "A replacement of the CA has begun, and the old CA is still trusted.", "`capstan auth ca` shows what needs the old CA; `capstan auth replace-ca` finishes"},
 	{"NOT_ENCRYPTED", sevWarn, "A server has a secret, and some data or keys of the cluster are stored in plain text.", "restart each server with `--secret-from`, then run `capstan encryption convert`"},
-	{"SECRET_UNUSABLE", sevWarn, "A server cannot get the secret of its disks, so its daemons would not start again.", "repair the source of `--secret-from`; `capstan encryption status` shows the secret that each disk needs"},
+	{"SECRET_UNUSABLE", sevWarn, "A server cannot get the secret of its disks, or a key file is damaged, so its daemons would not start again.", "repair the source of `--secret-from`; `capstan encryption status` shows the secret that each disk needs"},
 	{"SECRET_ROTATING", sevWarn, "The disks need different secrets, or not the first one of their source.", "put the new secret first on all servers, and run `capstan encryption rotate`"},
 	{"SECRET_EXPOSED", sevWarn, "The secret's file lies on a disk that it protects.", "move it to another disk, a TPM or a key service, and rotate the secret"},
 	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan server` or `capstan mds`"},

@@ -67,6 +67,7 @@ func (e *Encryption) add(r encryption.Report) {
 		if p.Secret != "" && len(r.Secrets) > 0 && !slices.Contains(r.Secrets, p.Secret) {
 			source.Problem = "its source lacks the secret " + p.Secret
 		}
+		source.Problem = cmp.Or(source.Problem, p.Problem)
 	}
 	if r.HasSource {
 		e.Sources = append(e.Sources, source)
