@@ -18,8 +18,8 @@ import (
 // The verbs and flags of encryption that need no running cluster.
 
 const (
-	secretHelp       = "encrypt with the secret from this `source`: file:PATH or command:COMMAND"
-	secretOfToolHelp = "`source` of the secret (default: that of this host's server)"
+	secretHelp       = "encrypt with the secret from this source: file:PATH or command:COMMAND"
+	secretOfToolHelp = "source of the secret (default: that of this host's server)"
 )
 
 // secretFlag adds --secret-from. An empty value is refused: an unset variable must not turn encryption

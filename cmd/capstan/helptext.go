@@ -163,7 +163,7 @@ var exampleArgs = map[string]string{
 	"s3 key rm":     "CAPSQ3ZJ7W2M5KXH4TNA",
 	"s3 serve":      "--listen :9000 --tls-cert s3.crt --tls-key s3.key",
 
-	"encryption new-secret": "> /run/keys/capstan",
+	"encryption new-secret": "",
 	"encryption status":     "",
 	"encryption rotate":     "",
 	"encryption convert":    "",

@@ -1,7 +1,7 @@
 // Package encryption measures an encrypted cluster beside the same one with TLS alone.
 //
-// It counts the CPU time of the whole machine, because kernel threads do much of the cipher's work.
-// So the machine must be idle.
+// The CPU time includes all kernel threads, because those do much of the cipher's work. So nothing else
+// on the machine may use the disks.
 package encryption
 
 import (
@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -33,6 +34,7 @@ type row struct {
 // bench collects the rows of all rounds.
 type bench struct {
 	rig.Workspace
+	group      string // counts the CPU time of all processes
 	big, files int
 	side       int // of the rows: 1 while the cluster is encrypted
 	rows       []*row
@@ -44,7 +46,7 @@ func Run() {
 	big := rig.Count("big", 1024, "MiB of the large file")
 	files := rig.Count("n", 10000, "files of the metadata rows; a fifth as many fsyncs")
 	b := &bench{Workspace: rig.Setup()}
-	b.big, b.files = *big, *files
+	b.group, b.big, b.files = rig.CountCPU(), *big, *files
 	for n := range 2 * *rounds {
 		b.side = (n + n/2) % 2
 		rig.Scope(b.round)
@@ -127,15 +129,31 @@ func (b *bench) measure(name string, work func()) {
 	if i < 0 {
 		i, b.rows = len(b.rows), append(b.rows, &row{name: name})
 	}
-	r, began, busy := b.rows[i], time.Now(), busySeconds()
+	r, before, began := b.rows[i], b.readCPU(), time.Now()
 	work()
-	r.wall[b.side] = append(r.wall[b.side], time.Since(began).Seconds())
-	r.cpu[b.side] = append(r.cpu[b.side], busySeconds()-busy)
+	wall, cpu := time.Since(began).Seconds(), b.readCPU().since(before).Seconds()
+	r.wall[b.side] = append(r.wall[b.side], wall)
+	r.cpu[b.side] = append(r.cpu[b.side], cpu)
+	fmt.Fprintf(os.Stderr, "%s, encrypted %v: %.2f s, %.2f s of CPU\n", name, b.side == 1, wall, cpu)
 }
 
-// busySeconds is the CPU time of the whole machine since its start.
-func busySeconds() float64 {
-	var user, nice, system, idle, waiting, interrupts, soft float64
-	rig.Get(fmt.Sscanf(rig.Read("/proc/stat"), "cpu %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &waiting, &interrupts, &soft))
-	return (user + nice + system + interrupts + soft) / 100
+// cpuTimes are those of this run's control group, under the key 0, and of the kernel's threads by pid.
+type cpuTimes map[int]time.Duration
+
+func (b *bench) readCPU() cpuTimes {
+	times := cpuTimes{0: rig.Get(rig.GroupCPU(b.group))}
+	for _, child := range strings.Fields(rig.Read("/proc/2/task/2/children")) { // of kthreadd
+		pid := rig.Get(strconv.Atoi(child))
+		if user, system, err := rig.ProcessCPU(pid); err == nil { // it may have ended
+			times[pid] = user + system
+		}
+	}
+	return times
+}
+
+func (now cpuTimes) since(earlier cpuTimes) (sum time.Duration) {
+	for pid, used := range now {
+		sum += used - earlier[pid]
+	}
+	return sum
 }
