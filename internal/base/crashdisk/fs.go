@@ -87,7 +87,16 @@ func (d osFS) Remove(name string) error     { return os.Remove(d.path(name)) }
 
 // OpenDirect opens a file to be written past the page cache (O_DIRECT): bytes, memory and place
 // in multiples of the device's blocks. An error where the file system cannot.
-func (d osFS) OpenDirect(name string) (File, error) { return d.open(name, os.O_WRONLY|unix.O_DIRECT) }
+func (d osFS) OpenDirect(name string) (File, error) {
+	f, err := os.OpenFile(d.path(name), os.O_WRONLY|unix.O_DIRECT, 0)
+	if err != nil {
+		return nil, err
+	}
+	if syncwrite.BuffersDirectWrites(f) {
+		return &dropBehind{CachedFile: Wrap(f)}, nil
+	}
+	return Wrap(f), nil
+}
 
 // OpenDurable implements DurableOpener.
 func (d osFS) OpenDurable(name string) (DurableFile, error) {

@@ -92,7 +92,7 @@ func Open(path string) (_ *File, err error) {
 	if host.Type != unix.EXT4_SUPER_MAGIC && host.Type != unix.XFS_SUPER_MAGIC {
 		return nil, errors.ErrUnsupported
 	}
-	if buffersDirectWrites(f.file) {
+	if BuffersDirectWrites(f.file) { // io_submit itself would wait for the disk, and the whole process with it
 		return nil, errors.ErrUnsupported
 	}
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, 1, uintptr(unsafe.Pointer(&f.context)), 0); errno != 0 {
@@ -112,9 +112,8 @@ func Open(path string) (_ *File, err error) {
 	return f, nil
 }
 
-// buffersDirectWrites reports whether the file is encrypted in software. ext4 then ignores O_DIRECT, and
-// io_submit itself waits for the disk, which the whole process must not do.
-func buffersDirectWrites(f *os.File) bool {
+// BuffersDirectWrites reports whether the file is encrypted in software. ext4 then ignores O_DIRECT.
+func BuffersDirectWrites(f *os.File) bool {
 	var st unix.Statx_t
 	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &st)
 	return err == nil && st.Attributes&unix.STATX_ATTR_ENCRYPTED != 0 && st.Dio_offset_align == 0
