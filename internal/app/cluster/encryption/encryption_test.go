@@ -238,3 +238,30 @@ func TestAVolumeIsFormattedOnlyOnABlankDiskOrItsOwn(t *testing.T) {
 		t.Errorf("after Destroy the disk holds %s", content)
 	}
 }
+
+func TestAnErasureIsFinishedAfterACrashAtEachStep(t *testing.T) {
+	s := newScene(t)
+	steps := []func() error{
+		func() error { return GiveUp(s.data) },
+		func() error { return os.Remove(s.data.File("store/snapshots/state")) },
+		func() error { return empty(s.data.Path, datadir.MetaFile, erasingFile) },
+		func() error { return Conversion{}.save(s.data.Path) },
+	}
+	for done := range steps {
+		must(t, empty(s.data.Path, datadir.MetaFile))
+		s.write(storeDir, "plain text")
+		for _, step := range steps[:done+1] {
+			must(t, step())
+		}
+		if !IsGivenUp(s.data.Path) {
+			t.Fatalf("after step %d the next start would use what is left", done)
+		}
+		must(t, EraseGivenUp(s.data.Path, ""))
+		if IsGivenUp(s.data.Path) {
+			t.Fatalf("after step %d the next start would erase the new store", done)
+		}
+		s.open()
+		s.write(storeDir, "refilled")
+		s.wantEncrypted("refilled")
+	}
+}
