@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/databases"
 	"github.com/capstan-fs/capstan/bench/internal/dataset"
 	"github.com/capstan-fs/capstan/bench/internal/delaylink"
+	"github.com/capstan-fs/capstan/bench/internal/encryption"
 	"github.com/capstan-fs/capstan/bench/internal/erasure"
 	"github.com/capstan-fs/capstan/bench/internal/figures"
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
@@ -51,6 +52,7 @@ var commands = []command{
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
 	{"osds", "object I/O beside a local file and rados bench", osds.Run},
 	{"erasure", "space, speed and latency of a 4+2 pool, beside replicas and Ceph's", erasure.Run},
+	{"encryption", "CPU and time of an encrypted cluster, beside one with TLS alone", encryption.Run},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},
 	{"creates", "one row of clients, on a cluster that you provide", clients.Creates},

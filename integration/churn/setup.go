@@ -33,12 +33,12 @@ revoke_deadline = "2m"`, objectBytes)
 const fewPGs = "capstan pool set data pg_num 32 && capstan pool set meta pg_num 8"
 
 // newWorld starts both clusters and their mounts, and creates the empty homes.
-func newWorld(t *testing.T) *world {
+func newWorld(t *testing.T, encrypted bool) *world {
 	harness.Need(t, "setpriv")
 	harness.Need(t, "setfattr")
 	previous := harness.BinaryOf(t, harness.Releases[len(harness.Releases)-1])
 	c := site.New(t, site.Options{Disks: true, Ranks: ranks, OSDSize: "128MiB",
-		Settings: settings, Founding: fewPGs, Limit: time.Hour})
+		Settings: settings, Founding: fewPGs, Limit: time.Hour, Encrypted: encrypted})
 	c.Admin.Must("capstan pool set data ec 2+1")
 	c.Admin.Must("capstan pool create " + thinPool + " size=2 pg_num=8 && capstan fs add-data-pool " + thinPool)
 	c.AddClient("capstan", "-o allow_other,batch")

@@ -82,6 +82,10 @@ func TestFaults(t *testing.T) {
 			runCycles(t, uint64(seed), cycles, slices.Clone(kinds), false)
 		})
 	}
+	t.Run("encrypted", func(t *testing.T) {
+		t.Parallel()
+		runEncrypted(t, uint64(first), slices.Clone(kinds))
+	})
 	// It runs before the others. Its data pool encodes whatever rests.
 	t.Run("coded", func(t *testing.T) {
 		coded := site.Number(t, "CODED_CYCLES", 3)

@@ -32,7 +32,7 @@ export function healthCard({ health, status }) {
   }
   const warnings = health.value?.warnings.toSorted((a, b) => a.severity.localeCompare(b.severity)) ?? [];
   return [
-    title("Health", status.value && daemons(status.value)),
+    title("Health", status.value && daemons(status.value, health.value?.encryption)),
     warnings.slice(0, MAX_WARNINGS).map((w) => h("div.warning", { class: w.severity },
       h("span.code", w.code), h("div", h("b", w.subject), w.what.startsWith(w.subject + " ") ? w.what.slice(w.subject.length) : [": ", w.what], advice(w.do)))),
     warnings.length > MAX_WARNINGS && advice(`${warnings.length - MAX_WARNINGS} more: \`capstan health\` lists all`),
@@ -40,7 +40,7 @@ export function healthCard({ health, status }) {
   ];
 }
 
-function daemons({ mons, osds, ranks, standbys, pgs }) {
+function daemons({ mons, osds, ranks, standbys, pgs }, encryption) {
   const chip = (kind, text, detail) => h("span.chip", { class: kind, title: detail }, text);
   const tally = (good, all, what) => chip(good === all ? "ok" : good > 0 ? "warn" : "error", `${good}/${all} ${what}`);
   const active = (rank) => rank.state === "active";
@@ -49,6 +49,7 @@ function daemons({ mons, osds, ranks, standbys, pgs }) {
     tally(mons.filter((m) => m.state === "leads" || m.state === "follows").length, mons.length, "monitors"),
     tally(osds.filter((o) => o.up).length, osds.length, "OSDs up"),
     tally(pgs.clean, pgs.total, "PGs clean"),
+    encryption && tally(encryption.encrypted, encryption.total, "places encrypted"),
     ranks.length > 4 && tally(ranks.filter(active).length, ranks.length, "ranks active"),
     shown.map((rank) => chip(active(rank) ? "ok" : "error", `rank ${rank.rank} ${rank.state}`, rank.name)),
     chip(standbys.length ? "ok" : "unknown", `${standbys.length} standby`, standbys.join(", ")));
