@@ -47,10 +47,19 @@ func (p *Part) record(s record.TransactionState) record.Transaction {
 	rec := record.Transaction{State: s, By: p.Coordinator, ID: p.Request.ID}
 	if s == record.Prepared {
 		var err error
-		rec.Part, err = wire.Append(nil, p.Request)
+		rec.Part, err = wire.Append(nil, withoutContents(*p.Request))
 		must.NoErr(err, "encode transaction %d of mds.%d", rec.ID, rec.By)
 	}
 	return rec
+}
+
+// withoutContents drops conditions that only the vote needs. Version 0.3.0 could not replay them.
+func withoutContents(m wire.Prepare) *wire.Prepare {
+	m.Inodes = slices.Clone(m.Inodes)
+	for i := range m.Inodes {
+		m.Inodes[i].Contents = nil
+	}
+	return &m
 }
 
 // Work is a pointer to a type that embeds Part.
