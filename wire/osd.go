@@ -102,6 +102,8 @@ const (
 	OSDExisting
 	// OSDLocate: the primary may answer a lone read of erasure-coded bytes with OSDReply.Shards.
 	OSDLocate
+	// OSDLocateFrames: it may do so for compressed bytes too, and so may a member that can answer.
+	OSDLocateFrames
 )
 
 // OSDOp is a vector of steps on one object; the frame's tid is the operation's, the instance is
@@ -150,6 +152,7 @@ type OSDReply struct {
 
 	// Shards, in place of Ops, are the ranges that make up the bytes of a read, in order.
 	Shards []ShardRange `wire:"optional,3" json:",omitempty"`
+	Frames *FrameRange  `wire:"optional,4" json:",omitempty"` // if those are compressed
 }
 
 // LogEntry is what every replica's log keeps of an operation (§2). The bytes of the transaction

@@ -129,6 +129,10 @@ type CodingStat struct {
 
 	Holders []OSDID `json:"holders"`         // that have shards, or would get new ones
 	Waits   string  `json:"waits,omitempty"` // why nothing is encoded or decoded
+
+	// The part of Bytes that is compressed, and how much more room it would take otherwise.
+	CompressedBytes   uint64 `json:"compressed_bytes,omitempty" wire:"optional,4"`
+	CompressionSaving uint64 `json:"compression_saved_bytes,omitempty" wire:"optional,4"`
 }
 
 // WireType implements Message.
