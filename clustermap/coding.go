@@ -27,6 +27,8 @@ type Coding struct {
 	// Domain is the pool's failure domain when the profile was set. Shards follow the pool to a
 	// wider one only if the profile fits there.
 	Domain crush.Type
+
+	Compression Compression `wire:"optional,4" json:",omitempty"`
 }
 
 // Used reports whether the pool may have coded objects. That never ends.
@@ -45,8 +47,8 @@ func (c Coding) Profile() string {
 
 // Valid reports whether the profile is within the limits.
 func (c Coding) Valid() bool {
-	return c.K >= MinDataShards && c.K <= MaxDataShards && c.M >= 1 && c.M <= MaxParityShards &&
-		len(c.Class) <= maxString && c.Domain < crush.Root
+	return (c.K >= MinDataShards || c.Copies()) && c.K <= MaxDataShards && c.M >= 1 && c.M <= MaxParityShards &&
+		len(c.Class) <= maxString && c.Domain < crush.Root && c.Compression <= CompressionOff
 }
 
 // UsesCoding reports whether some pool may have coded objects.
@@ -167,6 +169,9 @@ func (m *OSDMap) Holders(pg wire.PGID) []wire.OSDID {
 
 // poolFor returns a pool as a peer of the given level can decode it.
 func poolFor(p Pool, level wire.Level) Pool {
+	if level < wire.Level4 {
+		p.Coding = p.Coding.withoutCompression()
+	}
 	if level < wire.Level3 {
 		p.Coding = Coding{}
 	}

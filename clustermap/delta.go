@@ -50,7 +50,7 @@ func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 		level = wire.Level3
 	}
 	changes := m.ChangesSince(old)
-	if changes.Losses {
+	if changes.Losses || m.UsesCompression() {
 		level = wire.Level4
 	}
 	return m.EncodeChanges(changes, level)

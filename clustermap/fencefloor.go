@@ -11,13 +11,13 @@ func (m *OSDMap) EncodeFor(level wire.Level) []byte {
 	known := *m
 	if level < wire.Level4 {
 		known.Losses = nil
-	}
-	if level < wire.Level3 {
-		known.FenceFloor, known.DeferSplits = 0, false
 		known.Pools = make(map[uint32]Pool, len(m.Pools))
 		for id, p := range m.Pools {
 			known.Pools[id] = poolFor(p, level)
 		}
+	}
+	if level < wire.Level3 {
+		known.FenceFloor, known.DeferSplits = 0, false
 	}
 	return known.Encode()
 }

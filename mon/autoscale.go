@@ -63,6 +63,9 @@ func (c *PoolGrow) grown(s State) clustermap.Pool {
 	if !t.pinned(p, "size") {
 		p.Size = max(p.Size, c.Size)
 	}
+	if p.Coding.On() && p.Coding.Copies() { // see fitCopies
+		p.Coding.M = min(p.Size-1, clustermap.MaxParityShards)
+	}
 	if !t.pinned(p, "min_size") && c.MinSize < p.Size {
 		p.MinSize = max(p.MinSize, c.MinSize)
 	}

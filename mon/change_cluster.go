@@ -123,7 +123,8 @@ func (c *PoolCreate) apply(e *edit) error {
 	m.Pools[id] = clustermap.Pool{ID: id, Name: c.Name, Size: c.Size, MinSize: c.MinSize, PGNum: c.PGNum, Rule: rule}
 	if c.Code != nil {
 		pool := m.Pools[id]
-		if pool.Coding = c.Code.Coding; pool.Coding.On() {
+		pool.Coding = c.Code.Coding
+		if pool.Coding.On() || pool.Coding.Compression == clustermap.CompressionOn {
 			pool.Coding.Domain = m.RuleOf(id).Domain()
 		}
 		return e.setCodedPool(pool, c.Code.Checked)

@@ -24,6 +24,9 @@ func (c *PoolCode) String() string {
 	if c.Coding.Class != "" {
 		s += fmt.Sprintf(" on class %q", c.Coding.Class)
 	}
+	if c.Coding.Compression != clustermap.NeverCompressed {
+		s += fmt.Sprintf(", with compression %v", c.Coding.Compression)
+	}
 	return s
 }
 
@@ -34,7 +37,8 @@ func (c *PoolCode) apply(e *edit) error {
 		return refuse(ENOENT, "no pool %q", c.Name)
 	case pool.Coding == c.Coding:
 		return nil
-	case pool.Coding != c.Was || pool.Coding.Used() && !c.Coding.Used():
+	case pool.Coding != c.Was || pool.Coding.Used() && !c.Coding.Used(),
+		pool.Coding.Compression != clustermap.NeverCompressed && c.Coding.Compression == clustermap.NeverCompressed:
 		return refuse(EAGAIN, "the coding of pool %q has just changed: try again", c.Name)
 	}
 	pool.Coding = c.Coding
@@ -46,11 +50,16 @@ func (e *edit) setCodedPool(pool clustermap.Pool, checked wire.Epoch) error {
 	if pool.ID == e.old.FS.MetaPool {
 		return refuse(EINVAL, "pool %q has the metadata of the file system, which is always replicated", pool.Name)
 	}
+	if err := fitCopies(&pool); err != nil {
+		return err
+	}
 	if err := checkReplicasForCode(pool); err != nil {
 		return err
 	}
-	for _, id := range e.old.OSD.OSDIDs() { // once a pool is coded, no older OSD can boot
-		if !e.old.OSD.UsesCoding() && e.old.OSD.OSDs[id].BootEpoch > checked {
+	// Once a pool is coded or compressed, no older OSD can boot.
+	firstUse := !e.old.OSD.UsesCoding() || pool.Coding.Compresses() && !e.old.OSD.UsesCompression()
+	for _, id := range e.old.OSD.OSDIDs() {
+		if firstUse && e.old.OSD.OSDs[id].BootEpoch > checked {
 			return refuse(EAGAIN, "osd.%d has just started: try again", id)
 		}
 	}
@@ -71,15 +80,19 @@ func checkReplicasForCode(pool clustermap.Pool) error {
 	return nil
 }
 
-// parseCoding reads the value of ec or ec_class into c.
+// parseCoding reads the value of ec, ec_class or compress into c.
 func parseCoding(c *clustermap.Coding, setting, value string) error {
 	switch {
+	case setting == "compress":
+		return parseCompression(c, value)
 	case setting == "ec_class" && (value == "" || len(value) > maxClassBytes):
 		return fmt.Errorf("a class has a name of 1 to %d bytes, or is none", maxClassBytes)
 	case setting == "ec_class" && value == "none":
 		c.Class = ""
 	case setting == "ec_class":
 		c.Class = value
+	case value == "off" && c.On() && c.Copies():
+		return fmt.Errorf("the profile %s only holds compressed copies: set compress to off instead", c.Profile())
 	case value == "off":
 		c.Off = c.Used()
 	default:
@@ -87,7 +100,7 @@ func parseCoding(c *clustermap.Coding, setting, value string) error {
 		k, dataErr := strconv.ParseUint(data, 10, 8)
 		m, parityErr := strconv.ParseUint(parity, 10, 8)
 		c.K, c.M, c.Off = int(k), int(m), false
-		if dataErr != nil || parityErr != nil || !c.Valid() {
+		if dataErr != nil || parityErr != nil || !c.Valid() || c.Copies() {
 			return fmt.Errorf("ec is off or K+M, such as 4+2, with %d to %d data shards and 1 to %d parity shards, not %q",
 				clustermap.MinDataShards, clustermap.MaxDataShards, clustermap.MaxParityShards, value)
 		}
@@ -95,7 +108,7 @@ func parseCoding(c *clustermap.Coding, setting, value string) error {
 	return nil
 }
 
-// setCoding is `pool set NAME ec|ec_class VALUE`.
+// setCoding is `pool set NAME ec|ec_class|compress VALUE`.
 func (l *Leader) setCoding(name, setting, value string) (Change, error) {
 	m := l.state.OSD
 	pool, ok := poolNamed(m, name)
@@ -106,7 +119,13 @@ func (l *Leader) setCoding(name, setting, value string) (Change, error) {
 	if err := parseCoding(&c.Coding, setting, value); err != nil {
 		return nil, err
 	}
-	if c.Coding.On() {
+	keepsProfile := setting == "compress" && pool.Coding.On()
+	pool.Coding = c.Coding
+	if err := fitCopies(&pool); err != nil {
+		return nil, err
+	}
+	c.Coding = pool.Coding
+	if c.Coding.On() && !keepsProfile {
 		c.Coding.Domain = m.RuleOf(pool.ID).Domain()
 	}
 	return l.codable(c, name)
@@ -119,6 +138,11 @@ func (l *Leader) codable(c Change, name string) (Change, error) {
 		return nil, err
 	}
 	if pool, _ := poolNamed(next.OSD, name); pool.Coding.On() {
+		if pool.Coding.Compresses() {
+			if err := l.checkVersionsForCompression(); err != nil {
+				return nil, err
+			}
+		}
 		if err := l.checkVersionsForCode(); err != nil {
 			return nil, err
 		}

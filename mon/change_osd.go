@@ -28,6 +28,9 @@ func (c *OSDBoot) apply(e *edit) error {
 	if e.old.OSD.UsesCoding() && c.Level < wire.Level3 {
 		return refuse(EOPNOTSUPP, "upgrade osd.%d: the cluster uses erasure coding, and its version would read coded data as zeros", c.ID)
 	}
+	if e.old.OSD.UsesCompression() && c.Level < wire.Level4 {
+		return refuse(EOPNOTSUPP, "upgrade osd.%d: the cluster uses compression, and its version cannot read compressed data", c.ID)
+	}
 	if len(e.old.OSD.Losses) > 0 && c.Level < wire.Level4 {
 		return refuse(EOPNOTSUPP, "upgrade osd.%d: a PG has been given up, and its version would read the lost data as zeros", c.ID)
 	}

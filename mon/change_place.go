@@ -152,6 +152,9 @@ func (c *PoolSet) apply(e *edit) error {
 		if p.MinSize > p.Size {
 			return refuse(EINVAL, "pool %q: min_size %d above size %d: no write would ever be allowed", c.Name, p.MinSize, p.Size)
 		}
+		if err := fitCopies(&p); err != nil {
+			return err
+		}
 		if err := checkReplicasForCode(p); err != nil {
 			return err
 		}

@@ -128,18 +128,18 @@ var verbs = []verb{
 		}
 		return &OSDCrush{ID: o.ID, Weight: -1, Class: a[1]}, err
 	}},
-	{"pool create", "NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS] [failure_domain=D] [ec=K+M] [ec_class=CLASS]", 1, 8, (*Leader).poolCreate},
-	{"pool set", "NAME size|min_size|pg_num|class|failure_domain|ec|ec_class VALUE", 3, 3, func(l *Leader, a []string) (Change, error) {
+	{"pool create", "NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS] [failure_domain=D] [ec=K+M] [ec_class=CLASS] [compress=on]", 1, 9, (*Leader).poolCreate},
+	{"pool set", "NAME size|min_size|pg_num|class|failure_domain|ec|ec_class|compress VALUE", 3, 3, func(l *Leader, a []string) (Change, error) {
 		count, err := units.Count(a[2])
 		n := int(min(count, math.MaxInt32))
 		c := &PoolSet{Name: a[0]}
 		switch {
 		case a[1] == "class" || a[1] == "failure_domain":
 			return l.setPlacement(a[0], a[1], a[2])
-		case a[1] == "ec" || a[1] == "ec_class":
+		case a[1] == "ec" || a[1] == "ec_class" || a[1] == "compress":
 			return l.setCoding(a[0], a[1], a[2])
 		case a[1] != "size" && a[1] != "min_size" && a[1] != "pg_num":
-			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class, failure_domain, ec and ec_class, no %q", a[1])
+			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class, failure_domain, ec, ec_class and compress, no %q", a[1])
 		case err != nil || n < 1:
 			return nil, fmt.Errorf("%s is a number from 1 on, not %q", a[1], a[2])
 		case a[1] == "size":
@@ -282,10 +282,10 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 			c.Class, c.Rule, err = v, RuleName+"-"+v, nil
 		case "failure_domain":
 			domain, err = v, nil
-		case "ec", "ec_class":
+		case "ec", "ec_class", "compress":
 			err = parseCoding(&coding, k, v)
 		default:
-			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class, failure_domain, ec and ec_class, no %q", k)
+			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class, failure_domain, ec, ec_class and compress, no %q", k)
 		}
 		if v == "" {
 			err = errors.New("it has no value")
@@ -668,6 +668,8 @@ func (l *Leader) showPools() any {
 
 		EC      string `json:"ec,omitempty"`
 		ECClass string `json:"ec_class,omitempty"`
+
+		Compress string `json:"compress,omitempty"`
 	}
 	out := []row{}
 	for _, id := range sortedKeys(l.state.OSD.Pools) {
@@ -678,9 +680,12 @@ func (l *Leader) showPools() any {
 				waits = err.Error()
 			}
 		}
-		out = append(out, row{p.Name, p.ID, p.Size, p.MinSize, p.PGNum, p.Rule, rule.Domain().String(), rule.Class(), p.PGTarget, waits, "", p.Coding.Class})
+		out = append(out, row{p.Name, p.ID, p.Size, p.MinSize, p.PGNum, p.Rule, rule.Domain().String(), rule.Class(), p.PGTarget, waits, "", p.Coding.Class, ""})
 		if p.Coding.Used() {
 			out[len(out)-1].EC = p.Coding.Profile()
+		}
+		if p.Coding.Compression != clustermap.NeverCompressed {
+			out[len(out)-1].Compress = p.Coding.Compression.String()
 		}
 	}
 	return out

@@ -86,6 +86,8 @@ type PoolCoding struct {
 	SpareDomains int32  `json:"spare_domains"`
 	Waits        string `json:"waits,omitempty"`
 	Unplaceable  string `json:"unplaceable,omitempty"` // why the profile does not fit the cluster
+
+	Compression *PoolCompression `json:"compression,omitempty"` // nil if it has never been on
 }
 
 func (l *Leader) poolCoding(pool clustermap.Pool) *PoolCoding {
@@ -96,6 +98,10 @@ func (l *Leader) poolCoding(pool clustermap.Pool) *PoolCoding {
 	sum := &PoolCoding{Pool: pool.Name, Profile: pool.Coding.Profile(), Domain: layout.Domain.String(), Counted: true}
 	if pool.Coding.On() && layout.Places < pool.Coding.K+pool.Coding.M {
 		sum.Unplaceable = tooFewPlaces(pool, layout)
+	}
+	compression := PoolCompression{On: pool.Coding.Compresses()}
+	if pool.Coding.Compression != clustermap.NeverCompressed {
+		sum.Compression = &compression
 	}
 	for num := range pool.PGNum {
 		s := l.codingOf(wire.PGID{Pool: pool.ID, Num: num})
@@ -115,6 +121,8 @@ func (l *Leader) poolCoding(pool clustermap.Pool) *PoolCoding {
 		sum.Degraded += s.Degraded
 		sum.Misplaced += s.Misplaced
 		sum.Lost += s.Lost
+		compression.Bytes += s.CompressedBytes
+		compression.SavedBytes += s.CompressionSaving
 	}
 	sum.SavedBytes = max(sum.Bytes*uint64(pool.Size), sum.ShardBytes) - sum.ShardBytes
 	return sum
