@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -23,18 +24,29 @@ type directRead struct {
 	o       *Objecter
 	read    *op // that the primary has answered
 	version wire.Version
-	parts   [][]byte // nil for those that have failed
+	frames  *wire.FrameRange // nil unless the parts are compressed
+	parts   [][]byte         // nil for those that have failed
 	left    int
 }
 
-// mayLocate reports whether the primary may answer q with ranges of shards. Caller holds mu.
-func (o *Objecter) mayLocate(q *op) bool {
-	return q.spread && !q.atMember && len(q.ops) == 1 && o.m.Pools[q.obj.Pool].Coding.Used()
+// locateFlags tells an OSD how it may refer a read to the holders. Caller holds mu.
+func (o *Objecter) locateFlags(q *op) wire.OSDOpFlags {
+	coding := o.m.Pools[q.obj.Pool].Coding
+	switch {
+	case !q.spread || len(q.ops) != 1 || !coding.Used():
+		return 0
+	case q.atMember && !coding.Copies():
+		return 0
+	case coding.Compression == clustermap.NeverCompressed:
+		return wire.OSDLocate
+	}
+	return wire.OSDLocate | wire.OSDLocateFrames
 }
 
 // readDirect fetches the ranges of a reply, and ends q. No lock may be held.
 func (o *Objecter) readDirect(q *op, reply *wire.OSDReply) {
-	d := &directRead{o: o, read: q, version: reply.Version, parts: make([][]byte, len(reply.Shards)), left: len(reply.Shards)}
+	d := &directRead{o: o, read: q, version: reply.Version, frames: reply.Frames,
+		parts: make([][]byte, len(reply.Shards)), left: len(reply.Shards)}
 	for i, r := range reply.Shards {
 		part := newOp(q.obj, nil, q.opt, func(res Result, err error) {
 			if err != nil || res.Errno != 0 || len(res.Ops) != 1 || uint64(len(res.Ops[0].Data)) != r.Len {
@@ -60,7 +72,7 @@ func (o *Objecter) holderLine(q *op) *line {
 func (q *op) stranded() bool { return q.shard != nil && q.line == nil }
 
 func (d *directRead) arrived(i int, data []byte) {
-	o, q := d.o, d.read
+	o := d.o
 	o.mu.Lock()
 	d.parts[i] = data
 	d.left--
@@ -69,11 +81,21 @@ func (d *directRead) arrived(i int, data []byte) {
 	switch {
 	case !last:
 	case slices.ContainsFunc(d.parts, func(part []byte) bool { return part == nil }):
-		o.start(newOp(q.obj, slices.Clone(q.ops), q.opt, q.done))
+		d.askPrimary()
+	case d.frames != nil:
+		go d.expand(join(d.parts)) // not on the goroutine that reads the connection
 	default:
-		all := join(d.parts)
-		q.done(Result{Version: d.version, Ops: []wire.ObjResult{{Data: all, DataLen: uint32(len(all))}}}, nil)
+		d.finish(join(d.parts))
 	}
+}
+
+func (d *directRead) askPrimary() {
+	q := d.read
+	d.o.start(newOp(q.obj, slices.Clone(q.ops), q.opt, q.done))
+}
+
+func (d *directRead) finish(data []byte) {
+	d.read.done(Result{Version: d.version, Ops: []wire.ObjResult{{Data: data, DataLen: uint32(len(data))}}}, nil)
 }
 
 // join turns pooled buffers into one.

@@ -370,9 +370,7 @@ func (o *Objecter) sendOp(q *op) {
 		o.stats.MemberReads++
 		o.armPatience()
 	}
-	if o.mayLocate(q) {
-		flags |= wire.OSDLocate
-	}
+	flags |= o.locateFlags(q)
 	o.stats.Sent++
 	if q.resent {
 		flags |= wire.OSDResent

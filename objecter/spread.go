@@ -43,7 +43,9 @@ func turn(name string, off uint64, n int) int {
 
 // memberFor is the line to the member whose turn it is; nil: the primary's.
 func (o *Objecter) memberFor(q *op, cfg clustermap.PGConfig) *line {
-	if !q.spread || len(cfg.InSync) < 2 || q.object.changing > 0 || o.m.Pools[q.obj.Pool].Coding.On() {
+	// With compressed copies, what does not shrink stays replicated.
+	coding := o.m.Pools[q.obj.Pool].Coding
+	if !q.spread || len(cfg.InSync) < 2 || q.object.changing > 0 || coding.On() && !coding.Copies() {
 		return nil
 	}
 	m := cfg.InSync[turn(q.obj.Name, q.ops[0].Off, len(cfg.InSync))]

@@ -24,7 +24,7 @@ type shardFetch struct {
 
 func (p *pg) newCoder() *coder.Coder {
 	return coder.New(&p.o.env, coder.Deps{Set: p.set, Log: p.log, Objects: p.objects, Disk: p.disk, Shared: p.o.coders,
-		Busy: p.busy, Held: p.holds.Held, Repair: p.repairs.Repair,
+		Busy: p.busy, Held: p.holds.Held, Repair: p.repairs.Repair, NextVersion: p.nextVersion,
 		Quiet: func(name string) bool {
 			_, head := wire.ParseLayer(name)
 			return p.queues[name] == nil && p.queues[head] == nil
@@ -174,6 +174,16 @@ func (p *pg) shardsOn(name string) (out []WaitOn) {
 		out = append(out, WaitOn{"op", wire.NoOSD, "the shards of the object or of its layers"})
 	}
 	return out
+}
+
+// Compressed returns the data that is stored compressed in the PGs that this OSD leads, and the room
+// that this saves on all OSDs.
+func (o *OSD) Compressed() (bytes, saved uint64) {
+	for _, p := range o.order {
+		b, s := p.coder.Compressed()
+		bytes, saved = bytes+b, saved+s
+	}
+	return bytes, saved
 }
 
 // scrubSummary adds the check of the shards to that of the replicas.

@@ -75,11 +75,11 @@ func (p *pg) referToHolders(q *op, x *object.Result) bool {
 	if m.Flags&wire.OSDLocate == 0 || m.Snap != 0 || len(m.Ops) != 1 || m.Ops[0].Kind != wire.ObjRead {
 		return false
 	}
-	ranges := p.coder.Locate(m.Object, m.Ops[0].Off, m.Ops[0].Len)
-	if ranges == nil {
+	ranges, packed := p.coder.Locate(m.Object, m.Ops[0].Off, m.Ops[0].Len)
+	if ranges == nil || packed != nil && m.Flags&wire.OSDLocateFrames == 0 {
 		return false
 	}
-	p.o.reply(q, &wire.OSDReply{Version: x.Before.Version, Shards: ranges})
+	p.o.reply(q, &wire.OSDReply{Version: x.Before.Version, Shards: ranges, Frames: packed})
 	p.readDone(q)
 	return true
 }

@@ -6,11 +6,13 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/lease"
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/recovery"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
@@ -76,6 +78,12 @@ const (
 	FaultDirectWithoutParity = Fault(env.DirectWithoutParity) // a direct write is logged before its parity is durable (EC2)
 	FaultSweepDirect         = Fault(env.SweepDirect)         // the shards of a direct write count as garbage until it is logged (EC4)
 	FaultLocateOverwritten   = Fault(env.LocateOverwritten)   // a client is sent to the shards for blocks that were written since (EC9)
+
+	FaultCorruptFrames     = Fault(env.CorruptFrames)     // no bug: the compressor and the network corrupt some frames, which must do no harm
+	FaultFramesUnverified  = Fault(env.FramesUnverified)  // new frames are stored without being expanded first (CP1)
+	FaultFramesUnchecked   = Fault(env.FramesUnchecked)   // a frame that does not expand is served anyway (CP2)
+	FaultCompressAtALoss   = Fault(env.CompressAtALoss)   // frames are stored whatever they save (CP4)
+	FaultAttemptsForgotten = Fault(env.AttemptsForgotten) // an object that did not shrink is tried again (CP5)
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -107,6 +115,11 @@ type Config struct {
 	CodeAfterNs, CodeFromBytes int64
 	// DirectFromBytes is the size from which an object that is written whole is encoded at once, 1 MiB.
 	DirectFromBytes int64
+	// FrameBytes is the size of the frames in which objects are compressed, 64 KiB. It must be a
+	// multiple of 4 KiB, and no larger than that default.
+	FrameBytes int64
+	// Computing, if set, is called outside the core before a job that keeps a processor busy.
+	Computing func()
 
 	// Logged and Committed, when not nil, see every entry that gets a version here, and every one
 	// that this primary commits; for checkers.
@@ -129,6 +142,10 @@ func (c *Config) defaults() {
 			*p = v
 		}
 	}
+	if c.Computing == nil {
+		c.Computing = func() {}
+	}
+	def(&c.FrameBytes, frames.MaxFrameBytes)
 	def(&c.LeaseNs, 2e9)
 	def(&c.GraceNs, 3e9)
 	def(&c.ReconNs, 8e9)
@@ -136,7 +153,7 @@ func (c *Config) defaults() {
 	def(&c.HeartbeatNs, 1e9)
 	def(&c.StrayNs, 60e9)
 	def(&c.CodeAfterNs, 600e9)
-	def(&c.CodeFromBytes, 128<<10)
+	def(&c.CodeFromBytes, frames.MinObjectBytes)
 	def(&c.DirectFromBytes, 1<<20)
 	if c.Buffer == nil {
 		c.Buffer = func(n int) []byte { return make([]byte, n) }
@@ -279,6 +296,8 @@ type Stats struct {
 	// Whole objects that were encoded as they were written, those that were replicated instead, and
 	// ranges of shards that were sent straight to clients.
 	DirectWrites, DirectFallbacks, DirectReads uint64 `json:",omitempty"`
+	// Objects that were compressed, those that did not shrink, and frames that did not expand.
+	Compressed, Incompressible, CorruptFrames uint64 `json:",omitempty"`
 }
 
 // New makes the core over an opened store, at time now.
@@ -297,6 +316,9 @@ func New(cfg Config, st Store, now int64) *OSD {
 	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce, o.cfg.Buffer)
 	o.coders.RestNs, o.coders.MinBytes = cfg.CodeAfterNs, uint64(cfg.CodeFromBytes)
 	o.coders.DirectBytes = uint64(max(cfg.DirectFromBytes, cfg.CodeFromBytes))
+	must.Holdf(cfg.FrameBytes > 0 && cfg.FrameBytes <= frames.MaxFrameBytes && cfg.FrameBytes%object.BlockBytes == 0,
+		"frames of %d bytes", cfg.FrameBytes)
+	o.coders.FrameBytes, o.coders.Computing = uint32(cfg.FrameBytes), cfg.Computing
 	o.rules = newRules(o)
 	o.seedBugs(cfg.Faults)
 	for _, id := range st.PGs() {

@@ -51,6 +51,10 @@ func (p *pg) readHere(q *op) bool {
 	}
 	objects, view := p.objectsFor(q)
 	x := p.execRead(q, objects)
+	if needsShards(view) && p.referToHolders(q, &x) {
+		e.Stats.MemberReads++
+		return true
+	}
 	if needsShards(view) || lacksShards(view) { // only the primary reads shards
 		return false
 	}

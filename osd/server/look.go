@@ -105,6 +105,8 @@ type Metrics struct {
 	InFlight    int // operations under way
 	Store       store.Counters
 	Slow        uint64
+
+	CompressedBytes, CompressionSaving uint64 // see osd.OSD.Compressed
 }
 
 // Metrics reads the counters.
@@ -120,6 +122,7 @@ func (d *Daemon) Metrics() (m Metrics) {
 	m.Stats, m.Latency, m.PGs, m.Epoch = d.core.Stats(), *d.core.Latency(), d.core.PGCounts(), d.core.Epoch()
 	m.Missing = d.core.Missing()
 	m.InFlight = d.core.InFlight()
+	m.CompressedBytes, m.CompressionSaving = d.core.Compressed()
 	return m
 }
 

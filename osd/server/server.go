@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/boottime"
+	"github.com/capstan-fs/capstan/internal/base/lean"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/access"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
@@ -149,6 +150,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	core := cfg.Core
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
 	core.StartFetches = d.startFetches
+	core.Computing = lean.WantSpare
 	d.core = osd.New(core, d.store, now())
 	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log).WithTickets(cfg.Net), lineOptions(cfg.Log)
 	opt.Screen = guard.Screen

@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/erasure"
+	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,6 +29,9 @@ type Map struct {
 	Size       uint64
 	Shards     []Shard
 	Blocks     []byte // a bit for each block whose content is still the generation's
+
+	Frames *frames.Table `wire:"optional,4"` // nil: the shards hold the plain bytes
+	Tried  bool          `wire:"optional,4"` // compression did not shrink the generation (CP5)
 }
 
 // Shard says where one shard is stored.
@@ -44,8 +48,11 @@ func Decode(b []byte) (*Map, error) {
 		return nil, fmt.Errorf("block map: %w", err)
 	}
 	profile := clustermap.Coding{K: m.K, M: m.M}
+	if m.Compressed() {
+		profile.Compression = clustermap.CompressionOn
+	}
 	if !profile.Valid() || len(m.Shards) != m.K+m.M || m.Size == 0 ||
-		m.Size > wire.MaxObjectBytes || len(m.Blocks) != bitmapBytes(m.Size) {
+		m.Size > wire.MaxObjectBytes || len(m.Blocks) != bitmapBytes(m.Size) || !m.validFrames() {
 		return nil, errors.New("block map: its sizes do not agree")
 	}
 	return m, nil
@@ -78,7 +85,7 @@ func (m *Map) Step() wire.ObjOp {
 func (m *Map) Code() erasure.Code { return erasure.Code{K: m.K, M: m.M} }
 
 // ShardBytes is the length of each shard.
-func (m *Map) ShardBytes() uint64 { return m.Code().ShardBytes(m.Size) }
+func (m *Map) ShardBytes() uint64 { return m.Code().ShardBytes(m.StoredBytes()) }
 
 // Bytes is the space that the coded blocks would take in one replica.
 func (m *Map) Bytes() (n uint64) {
@@ -97,13 +104,15 @@ func (m *Map) coded(block uint64) bool {
 	return block/8 < uint64(len(m.Blocks)) && m.Blocks[block/8]>>(block%8)&1 != 0
 }
 
-// Runs yields the coded ranges within [off, end). None spans two shards.
+// Runs yields the coded ranges within [off, end). None spans two segments.
 func (m *Map) Runs(off, end uint64) iter.Seq2[uint64, uint64] {
 	end = min(end, m.Size)
-	shardBytes := m.ShardBytes()
 	return func(yield func(uint64, uint64) bool) {
-		for at := off; at < end; {
-			from, stop := at, min(end, (at/shardBytes+1)*shardBytes)
+		for at, segmentEnd := off, off; at < end; {
+			if at >= segmentEnd {
+				_, segmentEnd = m.Segment(at)
+			}
+			from, stop := at, min(end, segmentEnd)
 			for at < stop && m.coded(at/blockBytes) {
 				at = (at/blockBytes + 1) * blockBytes
 			}

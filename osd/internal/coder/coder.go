@@ -1,12 +1,14 @@
 // Package coder is the primary's side of erasure coding in one PG (docs/internals/erasure.md). It
 // fetches coded bytes for clients' operations and stores their whole objects (direct.go). In the
-// background it encodes, decodes, checks, rebuilds and moves shards.
+// background it encodes, decodes, checks, rebuilds and moves shards. Compression is a step of encoding
+// (compress.go), and frames.go undoes it.
 //
 //	writes ──▶ resting ──┐                     ┌─ encode: read, put all shards, log the map
 //	tally ───▶ walks ────┼──▶ one task at ──▶ ─┼─ decode: gather, log the blocks
 //	reads ───▶ damage ───┘    a time           └─ move:   gather, put some shards, log the map
 //
-// Its only durable state is the block maps of the objects. Start at work.go.
+// Its only durable state is the block maps of the objects, and their marks of attempts to compress.
+// Start at work.go.
 package coder
 
 import (
@@ -36,6 +38,8 @@ type Deps struct {
 	Repair  func(name string) bool // begins to replace a damaged local copy
 	HasRoom func(bytes uint64) bool
 	Append  func(name string, muts []wire.ObjOp) // logs an entry
+
+	NextVersion func() wire.Version // of the next entry
 }
 
 // Coder serves one PG. It does nothing unless this OSD is the active primary.
@@ -197,6 +201,10 @@ type objectState struct {
 	conversion action        // that is due once it has rested
 	waiting    uint64        // bytes that this concerns
 	broken     bool          // its block map cannot be decoded
+
+	data   uint64 // its local and coded blocks
+	stale  bool   // its generation is to be replaced, whether or not that can be compressed
+	saving uint64 // by compression
 }
 
 func (c *Coder) stateOf(name string) (s objectState) {
@@ -204,7 +212,8 @@ func (c *Coder) stateOf(name string) (s objectState) {
 	m, err := c.Objects.BlockMap(name)
 	s.blocks, s.broken = m, err != nil
 	if !s.broken {
-		s.conversion, s.waiting = c.conversionOf(s.Stat, m)
+		c.decide(name, &s)
+		s.saving = c.compressionSaving(m)
 	}
 	return s
 }

@@ -2,8 +2,10 @@ package coder
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/erasure"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -14,8 +16,24 @@ import (
 // decodeEntryBytes is about the most data in one log entry of a decoding.
 const decodeEntryBytes = 2 << 20
 
-// gatherData gets the data shards that have coded blocks. The map may be nil. If that fails, it
-// abandons the task.
+// segments yields those that have coded blocks.
+func segments(m *blockmap.Map) iter.Seq2[uint64, uint64] {
+	return func(yield func(uint64, uint64) bool) {
+		var from, to uint64
+		for off := range m.Runs(0, m.Size) {
+			if off < to {
+				continue
+			}
+			from, to = m.Segment(off)
+			if !yield(from, to) {
+				return
+			}
+		}
+	}
+}
+
+// gatherData gets the plain bytes of the segments that have coded blocks. The map may be nil. If that
+// fails, it abandons the task.
 func (c *Coder) gatherData(t *task, m *blockmap.Map, then func([]object.Piece)) {
 	if m == nil {
 		then(nil)
@@ -23,13 +41,17 @@ func (c *Coder) gatherData(t *task, m *blockmap.Map, then func([]object.Piece)) 
 	}
 	n := m.ShardBytes()
 	g := &gather{name: t.name, m: m, n: n, use: wire.ShardForCopy}
-	for from := range m.Runs(0, m.Size) {
-		g.wanted = append(g.wanted, int(from/n))
+	for from, to := range segments(m) {
+		g.wanted = append(g.wanted, shardsOf(m.Parts(from, to))...)
 	}
 	g.wanted = slices.Compact(g.wanted)
 	c.gather(g, func(shards [][]byte, err error) {
 		if err != nil {
 			c.abandon(t)
+			return
+		}
+		if m.Compressed() {
+			c.expandAll(t, m, shards, then)
 			return
 		}
 		var pieces []object.Piece
@@ -47,40 +69,66 @@ func (c *Coder) unchanged(name string, was object.Stat) bool {
 	return exists && c.rules.sameVersion(st, was)
 }
 
+// encodingTarget is how a task will store an object. The pool's settings may change during the task.
+type encodingTarget struct {
+	code    erasure.Code
+	holders []wire.Member
+	tried   bool // to compress it
+}
+
+func (c *Coder) newTarget() *encodingTarget {
+	return &encodingTarget{code: c.code(), holders: c.nextHolders()}
+}
+
 // encode makes a new generation of an object's local and coded blocks.
 func (c *Coder) encode(t *task, s objectState) {
-	code, holders := c.code(), c.nextHolders()
-	c.gatherData(t, s.blocks, func(pieces []object.Piece) {
-		view := c.Objects.View(pieces)
-		var extents []wire.Extent
-		var readErr error
-		e := &encoding{shared: c.Shared}
-		c.Disk.Read(sched.Coding, func() {
-			data := e.buffer(code.K * int(code.ShardBytes(s.Size)))
-			clear(data) // for holes and padding
-			if extents, readErr = view.Objects.ReadAll(t.name, data[:s.Size]); readErr == nil {
-				e.encode(code, data)
-			}
-		}, func() {
-			must.NoErr(e.err, "%v: encode %q", c.Set, t.name)
-			if !c.unchanged(t.name, s.Stat) { // the write has queued it again
-				c.finish(t)
-				return
-			}
-			if readErr != nil && view.Err == nil && !c.Busy(t.name) {
-				c.Repair(t.name)
-			}
-			if errors.Join(readErr, view.Err) != nil || len(view.Needs) > 0 {
-				c.abandon(t)
-				return
-			}
-			m := blockmap.New(c.newID(), code, s.Size, extents)
-			for i, holder := range holders {
-				m.Shards = append(m.Shards, blockmap.Shard{Holder: holder, ID: c.newID(), CRC: e.crcs[i]})
-			}
-			c.put(t, m.Shards, e.shards, e.buffers, func() bool { return c.install(t, s.Stat, m) })
-		})
+	target := c.newTarget()
+	c.gatherData(t, s.blocks, func(pieces []object.Piece) { c.encodePlain(t, s, pieces, target) })
+}
+
+func (c *Coder) encodePlain(t *task, s objectState, pieces []object.Piece, target *encodingTarget) {
+	view := c.Objects.View(pieces)
+	var extents []wire.Extent
+	var readErr error
+	e := &encoding{shared: c.Shared}
+	c.Disk.Read(sched.Coding, func() {
+		data := e.buffer(paddedBytes(target.code, s.Size))
+		clear(data) // for holes and padding
+		if extents, readErr = view.Objects.ReadAll(t.name, data[:s.Size]); readErr == nil {
+			e.encode(target.code, data)
+		}
+	}, func() {
+		must.NoErr(e.err, "%v: encode %q", c.Set, t.name)
+		if c.wasRead(t, s.Stat, view, readErr) {
+			m := blockmap.New(c.newID(), target.code, s.Size, extents)
+			m.Tried = target.tried
+			c.store(t, s.Stat, m, target.holders, e)
+		}
 	})
+}
+
+// wasRead reports whether a job has read the object as it still is. Otherwise it ends the task.
+func (c *Coder) wasRead(t *task, was object.Stat, view *object.View, readErr error) bool {
+	if !c.unchanged(t.name, was) { // the write has queued it again
+		c.finish(t)
+		return false
+	}
+	if readErr != nil && view.Err == nil && !c.Busy(t.name) {
+		c.Repair(t.name)
+	}
+	if errors.Join(readErr, view.Err) != nil || len(view.Needs) > 0 {
+		c.abandon(t)
+		return false
+	}
+	return true
+}
+
+// store puts the shards of a new generation, and installs its map.
+func (c *Coder) store(t *task, was object.Stat, m *blockmap.Map, holders []wire.Member, e *encoding) {
+	for i, holder := range holders {
+		m.Shards = append(m.Shards, blockmap.Shard{Holder: holder, ID: c.newID(), CRC: e.crcs[i]})
+	}
+	c.put(t, m.Shards, e.shards, e.buffers, func() bool { return c.install(t, was, m) })
 }
 
 // install logs the entry that frees the local blocks (EC3). Work on layers reads outside the core,

@@ -3,6 +3,7 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
@@ -53,7 +54,7 @@ const (
 // device class for its shards keeps new data on that of the replicas.
 func (c *Coder) WantsDirect(size uint64) bool {
 	return size >= c.Shared.DirectBytes && c.refresh() && c.basis.coding.On() && c.basis.coding.Class == "" &&
-		c.saves(c.code(), size, size)
+		c.costs().CodingSaves(size, size)
 }
 
 // WriteDirect begins to store the new content of an object, and calls then in a later step when the
@@ -74,13 +75,16 @@ func (c *Coder) WriteDirect(name string, data []byte, then func()) *DirectWrite 
 	c.direct = append(c.direct, w)
 	load.bytes += w.bytes()
 
-	e := &encoding{shared: c.Shared}
+	// A stream must not wait for zstd. Data that is worth it is compressed once it has rested.
+	e, samples, tried := &encoding{shared: c.Shared}, c.basis.coding.Compresses(), false
 	c.Disk.Read(sched.Urgent, func() {
+		tried = samples && !frames.PromisingBytes(data)
 		padding := make([]byte, uint64(code.K)*code.ShardBytes(size)-size)
 		e.encode(code, append(slices.Clip(data), padding...))
 	}, func() {
 		must.NoErr(e.err, "%v: encode %q", c.Set, name)
 		if w.state == storing {
+			w.m.Tried = tried
 			w.send(e)
 		}
 	})

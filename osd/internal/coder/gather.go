@@ -40,10 +40,20 @@ func (c *Coder) Fetch(needs []object.Piece, then func([]object.Piece)) bool {
 			then(got)
 		}
 	}
+	arrived := func(p object.Piece) {
+		if !errors.Is(p.Err, errAgain) {
+			got = append(got, p)
+		}
+		done()
+	}
 	for _, p := range needs {
 		m, err := c.Objects.BlockMap(p.Object)
 		if err != nil || m == nil || m.Generation != p.Generation {
 			c.Disk.Read(sched.Urgent, func() {}, done)
+			continue
+		}
+		if m.Compressed() {
+			c.fetchFrames(p, m, arrived)
 			continue
 		}
 		// Whole blocks, since the holder reads no less.
@@ -55,10 +65,7 @@ func (c *Coder) Fetch(needs []object.Piece, then func([]object.Piece)) bool {
 				p.Data = shards[index]
 			}
 			p.Err = err
-			if !errors.Is(err, errAgain) {
-				got = append(got, p)
-			}
-			done()
+			arrived(p)
 		})
 	}
 	return true

@@ -3,6 +3,7 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -54,9 +55,11 @@ func (c *Coder) LostRanges(name string) (lost []wire.Extent) {
 	if err != nil {
 		return []wire.Extent{{Len: wire.MaxObjectBytes}}
 	}
+	missing := func(p blockmap.Part) bool {
+		return len(c.sound(m.Shards[p.Shard:p.Shard+1], c.damagedIDs(name), down)) == 0
+	}
 	for from, to := range m.Runs(0, m.Size) {
-		index := from / m.ShardBytes()
-		if len(c.sound(m.Shards[index:index+1], c.damagedIDs(name), down)) == 0 {
+		if slices.ContainsFunc(m.Parts(from, to), missing) {
 			lost = append(lost, wire.Extent{Off: from, Len: to - from})
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/erasure"
+	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
-	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,6 +19,8 @@ const (
 	decode
 	move
 	check
+	compress // encode, with an attempt to compress
+	expand   // encode what is compressed now
 )
 
 const (
@@ -30,29 +32,51 @@ const (
 
 func (c *Coder) code() erasure.Code { return erasure.Code{K: c.basis.coding.K, M: c.basis.coding.M} }
 
-// saves reports whether the shards of an object of some size take less room than replicas of its data.
-func (c *Coder) saves(code erasure.Code, size, data uint64) bool {
-	return uint64(code.K+code.M)*code.ShardBytes(size) < uint64(c.basis.replicas)*data
+func (c *Coder) costs() frames.Costs { return frames.Costs{Code: c.code(), Replicas: c.basis.replicas} }
+
+// obsolete reports whether the pool's settings rule a generation out, or its shards take no less room
+// than replicas of the blocks that are left of it.
+func (c *Coder) obsolete(m *blockmap.Map) bool {
+	coding := c.basis.coding
+	shardBytes := uint64(len(m.Shards)) * m.ShardBytes()
+	return !coding.On() || m.Code() != c.code() || m.Compressed() && !coding.Compresses() ||
+		shardBytes >= uint64(c.basis.replicas)*m.Bytes()
 }
 
-// conversionOf decides whether an object should be encoded or decoded, and how many bytes wait for it.
-func (c *Coder) conversionOf(st object.Stat, m *blockmap.Map) (action, uint64) {
-	coded := uint64(0)
+// decide sets the conversion that an object needs, and how many bytes wait for it.
+func (c *Coder) decide(name string, s *objectState) {
+	m, coded := s.blocks, uint64(0)
 	if m != nil {
 		coded = m.Bytes()
 	}
-	total := st.Allocated + coded
-	worth := c.basis.coding.On() && total >= c.Shared.MinBytes && c.saves(c.code(), st.Size, total)
-	obsolete := m != nil && (!c.basis.coding.On() || m.Code() != c.code() || !c.saves(m.Code(), m.Size, coded))
+	s.data = s.Allocated + coded
+	obsolete := m != nil && c.obsolete(m)
+	overwritten := s.Allocated*localPart >= s.data
+	s.stale = obsolete || overwritten
+
+	large := c.basis.coding.On() && s.data >= c.Shared.MinBytes
+	encodes := large && c.costs().CodingSaves(s.Size, s.data)
+	compresses := large && c.basis.coding.Compresses() && c.costs().WorthTrying(s.Size, s.data)
 	switch {
-	case worth && obsolete:
-		return encode, total
-	case worth && st.Allocated*localPart >= total:
-		return encode, st.Allocated
+	case compresses && (s.stale && (encodes || m != nil) || !c.rules.tried(name, s)):
+		s.conversion, s.waiting = compress, s.data
+	case encodes && s.stale && m.Compressed():
+		s.conversion, s.waiting = expand, s.data
+	case encodes && obsolete:
+		s.conversion, s.waiting = encode, s.data
+	case encodes && overwritten:
+		s.conversion, s.waiting = encode, s.Allocated
 	case obsolete:
-		return decode, coded
+		s.conversion, s.waiting = decode, coded
 	}
-	return none, 0
+}
+
+// tried reports whether the object is compressed, or has failed to shrink as it is now.
+func (c *Coder) tried(name string, s *objectState) bool {
+	if m := s.blocks; m != nil {
+		return m.Compressed() || m.Tried
+	}
+	return c.Objects.Tried(name, s.Version)
 }
 
 func (c *Coder) restNs() int64 {
@@ -70,10 +94,10 @@ func (c *Coder) obstacle(a action) string {
 	if c.Set.BelowMinSize() {
 		return "the PG is below min_size"
 	}
+	if m := c.env.Map; (a == decode || a == expand) && (m.NearFull || m.Full || !c.HasRoom(0)) {
+		return "an OSD is nearly full"
+	}
 	if a == decode {
-		if m := c.env.Map; m.NearFull || m.Full || !c.HasRoom(0) {
-			return "an OSD is nearly full"
-		}
 		return ""
 	}
 	if n := c.basis.coding.K + c.basis.coding.M; len(c.wanted) < n {

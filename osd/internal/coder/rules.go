@@ -3,6 +3,7 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
@@ -30,6 +31,19 @@ type rules struct {
 	mayRebuild func(up, k int) bool
 	// coded returns the map of the blocks that a client may read from the shards (EC9).
 	coded func(*blockmap.Map) *blockmap.Map
+
+	// verify checks new frames before they are stored (CP1).
+	verify func(t *frames.Table, plain, packed []byte) error
+	// expand expands frames and checks them (CP2).
+	expand func(t *frames.Table, plain, packed []byte) error
+	// pays reports whether frames save enough to be stored (CP4).
+	pays func(c frames.Costs, size, data, packed uint64) bool
+	// tried reports whether an object needs no further attempt to compress it (CP5).
+	tried func(name string, s *objectState) bool
+	// packed and received see frames after the compressor and after the network. They are where a
+	// simulation corrupts them.
+	packed   func([]byte)
+	received func([][]byte) [][]byte
 }
 
 func newRules(c *Coder) rules {
@@ -47,5 +61,12 @@ func newRules(c *Coder) rules {
 		newHolder:  func(free []wire.OSDID, n int) wire.OSDID { return free[n] },
 		mayRebuild: atLeast,
 		coded:      func(m *blockmap.Map) *blockmap.Map { return m },
+
+		verify:   (*frames.Table).Verify,
+		expand:   (*frames.Table).Expand,
+		pays:     frames.Costs.Pays,
+		tried:    c.tried,
+		packed:   func([]byte) {},
+		received: func(stored [][]byte) [][]byte { return stored },
 	}
 }

@@ -2,7 +2,9 @@ package coder
 
 import (
 	"hash/crc32"
+	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -46,5 +48,40 @@ func (c *Coder) SeedBugs(faults env.Fault) {
 		c.rules.coded = func(m *blockmap.Map) *blockmap.Map {
 			return blockmap.New(m.Generation, m.Code(), m.Size, []wire.Extent{{Len: m.Size}})
 		}
+	}
+	c.seedCompressionBugs(faults)
+}
+
+func (c *Coder) seedCompressionBugs(faults env.Fault) {
+	if faults.Has(env.CorruptFrames) {
+		c.rules.packed = corruptSometimes
+		c.rules.received = func(stored [][]byte) [][]byte {
+			stored = slices.Clone(stored)
+			stored[0] = slices.Clone(stored[0])
+			corruptSometimes(stored[0])
+			return stored
+		}
+	}
+	if faults.Has(env.FramesUnverified) {
+		c.rules.verify = func(_ *frames.Table, _, _ []byte) error { return nil }
+	}
+	if faults.Has(env.FramesUnchecked) {
+		c.rules.expand = func(t *frames.Table, plain, packed []byte) error {
+			_ = t.Expand(plain, packed) // the bug
+			return nil
+		}
+	}
+	if faults.Has(env.CompressAtALoss) {
+		c.rules.pays = func(_ frames.Costs, _, _, _ uint64) bool { return true }
+	}
+	if faults.Has(env.AttemptsForgotten) {
+		c.rules.tried = func(_ string, s *objectState) bool { return s.blocks.Compressed() }
+	}
+}
+
+// corruptSometimes flips a byte of one input in eight. It runs outside the core, so it has no state.
+func corruptSometimes(b []byte) {
+	if sum := crc32.Checksum(b, castagnoli); len(b) > 0 && sum%8 == 0 {
+		b[int(sum/8)%len(b)] ^= 0x55
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// maxTasks limits the tasks of one OSD. Each holds up to three times its object in memory.
+// maxTasks limits the tasks of one OSD. Each holds up to three times its object in memory, and six
+// times while it compresses.
 const maxTasks = 4
 
 // Shared is what the coders of one OSD have in common.
@@ -17,6 +18,10 @@ type Shared struct {
 	MinBytes uint64
 	// DirectBytes is the size from which whole objects are encoded as they are written.
 	DirectBytes uint64
+	// FrameBytes is the size of the frames of new compressed generations.
+	FrameBytes uint32
+	// Computing is called outside the core, before a job that keeps a processor busy.
+	Computing func()
 
 	direct directLoad
 	buffer func(n int) []byte

@@ -16,6 +16,7 @@ import (
 // failure of a holder needs no walk to be judged.
 type tally struct {
 	objects, bytes, shardBytes, waiting, broken int64
+	compressedBytes, compressionSaving          int64
 	groups                                      []*group
 }
 
@@ -39,6 +40,10 @@ func (t *tally) add(s objectState, sign int64) {
 	t.objects += sign
 	t.bytes += sign * int64(m.Bytes())
 	t.shardBytes += sign * int64(len(m.Shards)) * int64(m.ShardBytes())
+	if m.Compressed() {
+		t.compressedBytes += sign * int64(m.Bytes())
+		t.compressionSaving += sign * int64(s.saving)
+	}
 	shards := make([]blockmap.Shard, len(m.Shards))
 	for i, s := range m.Shards {
 		shards[i].Holder = s.Holder
@@ -143,8 +148,12 @@ func (c *Coder) Stat() *wire.CodingStat {
 	s := &wire.CodingStat{Counted: !c.census.listing, Objects: uint64(t.objects), Bytes: uint64(t.bytes),
 		ShardBytes: uint64(t.shardBytes), WaitingBytes: uint64(max(t.waiting, 0)), Lost: uint64(t.broken),
 		SpareOSDs: math.MaxInt8, SpareDomains: math.MaxInt8, Holders: c.holderIDs()}
+	s.CompressedBytes, s.CompressionSaving = c.Compressed()
 	if s.WaitingBytes > 0 {
 		s.Waits = c.obstacle(c.usualConversion())
+	}
+	if s.Waits == "" && s.CompressedBytes > 0 && c.basis.coding.On() && !c.basis.coding.Compresses() {
+		s.Waits = c.obstacle(expand)
 	}
 	// judge returns whether such objects are degraded, and whether they are lost.
 	judge := func(k int, shards []blockmap.Shard, damaged []wire.Version) (bool, bool) {

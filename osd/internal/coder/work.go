@@ -124,10 +124,12 @@ func (c *Coder) beginTask() {
 			c.finish(t)
 		case c.obstacle(s.conversion) != "":
 			c.abandon(t)
-		case s.conversion == encode:
-			c.encode(t, s)
-		default:
+		case s.conversion == decode:
 			c.decode(t, s.blocks)
+		case s.conversion == compress:
+			c.compress(t, s)
+		default:
+			c.encode(t, s)
 		}
 	})
 }

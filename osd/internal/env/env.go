@@ -49,4 +49,5 @@ type Stats struct {
 	ByLog, CopiedBytes                                                   uint64
 	Damaged, Healed, Mended                                              uint64
 	DirectWrites, DirectFallbacks, DirectReads                           uint64
+	Compressed, Incompressible, CorruptFrames                            uint64
 }

@@ -59,4 +59,9 @@ const (
 	DirectWithoutParity
 	SweepDirect
 	LocateOverwritten
+	CorruptFrames
+	FramesUnverified
+	FramesUnchecked
+	CompressAtALoss
+	AttemptsForgotten
 )

@@ -18,14 +18,14 @@ var (
 	errNotFetched = errors.New("the shards have not been fetched")
 )
 
-// Piece is a range of a generation, within one data shard. Generations never change, so a piece
-// that was fetched stays valid.
+// Piece is a range of a generation's plain bytes, within one segment. Generations never change, so a
+// piece that was fetched stays valid.
 type Piece struct {
 	Object     string
 	Generation wire.Version
 	Off, End   uint64
 	Data       []byte
-	Err        error // ErrShardsLost or ErrShardsOut
+	Err        error // ErrShardsLost, ErrShardsOut or frames.ErrCorrupt
 }
 
 // View shows erasure-coded objects as if they were replicated. It takes coded bytes from the pieces
@@ -52,6 +52,12 @@ func (c *Collection) View(pieces []Piece) *View {
 func (c *Collection) Coded(name string) bool {
 	_, ok := c.store.Xattr(c.pg, name, blockmap.Xattr)
 	return ok
+}
+
+// Tried reports whether compression has failed to shrink this version of a replicated object.
+func (c *Collection) Tried(name string, v wire.Version) bool {
+	mark, ok := c.store.Xattr(c.pg, name, blockmap.TriedXattr)
+	return ok && blockmap.Marks(mark, v)
 }
 
 // BlockMap returns that of an object, or nil if it has none.
@@ -88,8 +94,9 @@ func (v *View) bytes(name string, m *blockmap.Map, off, end uint64) ([]byte, err
 			return p.Data[off-p.Off : end-p.Off], nil
 		}
 	}
+	from, to := m.Segment(off)
 	for i := range v.Needs {
-		if p := &v.Needs[i]; p.Object == name && p.Off/m.ShardBytes() == off/m.ShardBytes() {
+		if p := &v.Needs[i]; p.Object == name && from <= p.Off && p.Off < to {
 			p.Off, p.End = min(p.Off, off), max(p.End, end)
 			return nil, nil
 		}
@@ -206,12 +213,15 @@ func (v *View) Extents(pg wire.PGID, name string) []wire.Extent {
 	return local
 }
 
-// Xattrs implements Store. It hides the block map.
+// Xattrs implements Store. It hides those of the coder.
 func (v *View) Xattrs(pg wire.PGID, name string) []wire.KV {
-	isMap := func(kv wire.KV) bool { return kv.Key == blockmap.Xattr }
-	all := v.Store.Xattrs(pg, name)
-	if slices.ContainsFunc(all, isMap) {
-		return slices.DeleteFunc(slices.Clone(all), isMap)
+	return withoutReserved(v.Store.Xattrs(pg, name))
+}
+
+func withoutReserved(all []wire.KV) []wire.KV {
+	reserved := func(kv wire.KV) bool { return blockmap.Reserved(kv.Key) }
+	if slices.ContainsFunc(all, reserved) {
+		return slices.DeleteFunc(slices.Clone(all), reserved)
 	}
 	return all
 }
@@ -248,6 +258,12 @@ func (v *View) adapt(c layers.Change, old *blockmap.Map) ([]wire.ObjOp, *blockma
 		return slices.Clone(data)
 	})
 	return slices.Concat(muts, damaged), next
+}
+
+// ReadAt fills dst with bytes that an object has, for a job outside the core.
+func (c *Collection) ReadAt(name string, off uint64, dst []byte) error {
+	_, err := c.store.Read(c.pg, name, off, dst)
+	return err
 }
 
 // ReadAll reads a whole object into dst, for a job outside the core, and returns its extents.

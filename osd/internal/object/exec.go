@@ -270,7 +270,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		}
 		r.Data = v
 	case wire.ObjSetXattr:
-		if len(op.Key) == 0 || len(op.Key) > wire.MaxXattrName || len(op.Data) > wire.MaxXattrs || op.Key == blockmap.Xattr {
+		if len(op.Key) == 0 || len(op.Key) > wire.MaxXattrName || len(op.Data) > wire.MaxXattrs || blockmap.Reserved(op.Key) {
 			return EINVAL
 		}
 		x.mut(wire.ObjOp{Kind: wire.ObjSetXattr, Key: op.Key, DataLen: uint32(len(op.Data)), Data: op.Data})
@@ -291,7 +291,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		if x.fresh || x.xattrs != nil {
 			return EINVAL // not supported after changes in the same vector
 		}
-		r.Pairs = layers.OwnXattrs(st.Xattrs(id, x.name))
+		r.Pairs = layers.OwnXattrs(withoutReserved(st.Xattrs(id, x.name)))
 	case wire.ObjOmapGet:
 		if !x.exists {
 			return ENOENT
@@ -343,7 +343,7 @@ func (x *exec) xattr(key string) ([]byte, bool) {
 	if v, ok := x.xattrs[key]; ok {
 		return v, v != nil
 	}
-	if !x.exists || x.fresh || key == blockmap.Xattr {
+	if !x.exists || x.fresh || blockmap.Reserved(key) {
 		return nil, false
 	}
 	return x.c.store.Xattr(x.c.pg, x.name, key)

@@ -126,7 +126,8 @@ func (p *pace) tolerated(usualWorst int64) int64 {
 	return tolerance * usualWorst
 }
 
-func (p *pace) end(began, now int64) {
+// adaptDepth takes the time of a job that has used the disk, and is about to end.
+func (p *pace) adaptDepth(began, now int64) {
 	p.account(now)
 	switch took := now - began; {
 	case took <= fastJobNs && p.running >= p.depth && now-p.depthCutAt >= depthHoldNs:
@@ -135,6 +136,10 @@ func (p *pace) end(began, now int64) {
 		p.depth, p.depthCutAt = max(p.depth/2, 1), now
 		p.level = min(p.level, float64(p.depth))
 	}
+}
+
+func (p *pace) end(now int64) {
+	p.account(now)
 	p.running--
 	p.endedAt = now
 }

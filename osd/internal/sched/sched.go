@@ -23,12 +23,14 @@ const (
 	Scrub
 	Deletion
 	Coding // erasure coding, on the primary
+	// Compression needs a processor and no disk. One such job runs at a time.
+	Compression
 	// Urgent jobs start at once, because clients are waiting for them.
 	Urgent
 )
 
 // weights are the classes' shares of disk time.
-var weights = [Urgent]int64{CopyRead: 4, CopyWrite: 4, Scrub: 1, Deletion: 1, Coding: 2}
+var weights = [Urgent]int64{CopyRead: 4, CopyWrite: 4, Scrub: 1, Deletion: 1, Coding: 2, Compression: 2}
 
 // Outside runs work outside the core, and later calls then in a step.
 type Outside func(work, then func())
@@ -44,6 +46,8 @@ type Scheduler struct {
 	queues [Urgent][]job // a PG has at most a chunk's repairs in each
 	used   [Urgent]int64 // disk time divided by weight
 	clock  int64         // used, of the class that was served last
+
+	compressing bool
 }
 
 type job struct {
@@ -103,7 +107,7 @@ func (s *Scheduler) Dispatch() {
 // nextClass is the waiting class that has had the least of its share.
 func (s *Scheduler) nextClass() (best Class, ok bool) {
 	for c := range Urgent {
-		if len(s.queues[c]) == 0 || c == CopyRead && !s.copies.allows(s.env.Now) {
+		if len(s.queues[c]) == 0 || c == CopyRead && !s.copies.allows(s.env.Now) || c == Compression && s.compressing {
 			continue
 		}
 		if !ok || s.used[c] < s.used[best] {
@@ -132,9 +136,15 @@ func (s *Scheduler) start(class Class, j job) {
 	began := s.env.Now
 	finish := func() {}
 	if class != Urgent {
-		s.pace.begin(began, class == Coding || j.lane.shards)
+		s.pace.begin(began, class == Coding || class == Compression || j.lane.shards)
+		s.compressing = s.compressing || class == Compression
 		finish = func() {
-			s.pace.end(began, s.env.Now)
+			if class == Compression {
+				s.compressing = false
+			} else {
+				s.pace.adaptDepth(began, s.env.Now)
+			}
+			s.pace.end(s.env.Now)
 			s.used[class] += (s.env.Now-began)/weights[class] + 1
 		}
 	}
