@@ -46,6 +46,8 @@ type clientOp struct {
 	locate bool
 	shard  *wire.ShardRange
 	result func(*wire.OSDReply)
+
+	locateFrames bool
 }
 
 type kind uint8
@@ -205,6 +207,9 @@ func (c *client) send(q *clientOp) {
 	}
 	if q.locate {
 		flags |= wire.OSDLocate
+	}
+	if q.locateFrames {
+		flags |= wire.OSDLocateFrames
 	}
 	if q.shard != nil {
 		to = q.shard.Holder.ID

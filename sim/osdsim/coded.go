@@ -53,6 +53,9 @@ func (w *World) addCodedPool() {
 		logged: map[objectVersion]*blockMap{}, current: map[string]committedMap{}, contents: map[shardOf][]byte{},
 		seen: map[string]bool{}, deleted: map[string]bool{}}
 	p.profile.Domain = crush.Host
+	if w.opt.Compress {
+		p.compress()
+	}
 	w.mon.now(&mon.Finalize{})
 	w.mon.now(&mon.PoolCreate{Name: codedName, Size: 3, MinSize: 2, PGNum: 1, Rule: mon.RuleName})
 	w.coded = p
@@ -84,25 +87,34 @@ func (p *codedPool) chaos() {
 		return
 	}
 	n, c := w.nodes[w.fate.IntN(len(w.nodes))], p.pool().Coding
-	switch w.fate.IntN(12) {
+	switch what := w.fate.IntN(12); what {
 	case 0, 1, 2, 3:
 		p.rot(n)
 	case 4:
 		if pgNum := p.pool().PGNum; pgNum < 4 {
 			w.mon.now(&mon.PoolSplit{Name: codedName, PGNum: pgNum + 1}) // refused unless it is at rest
 		}
-	case 5:
-		c.Off = !c.Off
-		p.set(c)
-	case 6:
-		c.K, c.Off = 2+w.fate.IntN(p.profile.K-1), false
-		p.set(c)
+	case 5, 6:
+		p.set(p.varied(c, what == 5))
 	case 7, 8:
 		if o, ok := w.mon.M.OSDs[n.id]; ok && o.Reweight != 0 {
 			w.mon.now(&mon.OSDPlace{ID: n.id, In: o.In, Reweight: crush.One >> w.fate.IntN(5)})
 		}
 	}
 	w.after(w.between(100*ms, 2*second), p.chaos)
+}
+
+// varied switches coding on or off, or chooses another profile that survives as much.
+func (p *codedPool) varied(c clustermap.Coding, switches bool) clustermap.Coding {
+	switch {
+	case p.w.opt.Compress:
+		return p.variedCompression(c, switches)
+	case switches:
+		c.Off = !c.Off
+	default:
+		c.K, c.Off = 2+p.w.fate.IntN(p.profile.K-1), false
+	}
+	return c
 }
 
 // rot damages a shard on n: so that its checksums fail, or so that it is gone.

@@ -23,6 +23,8 @@ type blockMap struct {
 		CRC    uint32
 	}
 	Blocks []byte
+	Frames *wire.FrameTable `wire:"optional,4"`
+	Tried  bool             `wire:"optional,4"`
 }
 
 // names lists the store's names of the shards. The map may be nil.
@@ -90,6 +92,7 @@ func (p *codedPool) logging(n *node, t *osd.Txn, done func(error)) {
 	old := p.mapOn(n, t.PG, name)
 	local, readErr := content(n.store, t.PG, name)
 	extents := n.store.Extents(t.PG, name)
+	p.checkAttempt(n, t, old)
 	n.store.Submit(t, done)
 	m := p.mapOn(n, t.PG, name)
 	p.logged[key] = m
@@ -100,6 +103,10 @@ func (p *codedPool) logging(n *node, t *osd.Txn, done func(error)) {
 	p.checkPlaced(name, m, fresh)
 	if fresh {
 		p.w.res.Encoded++
+	}
+	if fresh && m.Frames != nil {
+		p.w.res.Compressed++
+		p.checkSaving(name, m)
 	}
 	var entry wire.LogEntry
 	if err := wire.Unmarshal(t.Append[0].Rec, &entry); err != nil {
@@ -168,6 +175,13 @@ func (p *codedPool) checkFreed(object string, m *blockMap, local []byte, extents
 			return // it has rotted already
 		}
 		data = append(data, shard...)
+	}
+	if m.Frames != nil {
+		var err error
+		if data, err = expandAsDocumented(m.Frames, data); err != nil {
+			p.w.fail("CP1: the local bytes of %s are freed, and its frames are wrong: %v", object, err)
+			return
+		}
 	}
 	for _, e := range extents {
 		if end := e.Off + e.Len; end > m.Size || !bytes.Equal(local[e.Off:end], data[e.Off:end]) {

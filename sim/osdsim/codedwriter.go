@@ -56,6 +56,9 @@ func (x *codedWriter) bytes(n uint64) []byte {
 		seed = seed*6364136223846793005 + 1442695040888963407
 		b[i] = byte(seed>>56) | 1
 	}
+	if x.p.w.opt.Compress {
+		x.mixIn(b)
+	}
 	return b
 }
 
@@ -182,8 +185,14 @@ func (x *codedWriter) read(s snapshot, off, n uint64, then func()) {
 	ops := []wire.ObjOp{{Kind: wire.ObjRead, Off: off, Len: n}, {Kind: wire.ObjStat}, {Kind: wire.ObjExtents, Len: 2 * codedBytes}}
 	w := x.p.w
 	q := &clientOp{ops: ops[:1+2*w.fate.IntN(2)], snap: s.id, locate: !w.healed && w.fate.IntN(4) > 0}
+	if w.opt.Compress && q.locate { // older mounts know no frames, and ask no member
+		q.locateFrames = w.fate.IntN(4) > 0
+		q.any = q.locateFrames && s.id == 0 && w.fate.IntN(2) == 0
+	}
 	x.do(q, kRead, func(m *wire.OSDReply) {
-		if m != nil && q.locate && len(m.Shards) > 0 {
+		if m != nil && m.Frames != nil {
+			x.readFrames(q, m, s.data)
+		} else if m != nil && q.locate && len(m.Shards) > 0 {
 			x.readDirect(m.Shards, s.data, off, n)
 		} else if m != nil {
 			if err := compareRead(m, s.data, off, n); err != nil {

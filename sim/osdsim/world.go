@@ -24,6 +24,7 @@ type Options struct {
 	Drain     bool // an operator drains an OSD and removes it (drain.go)
 	Remove    bool // an operator removes a pool (poolrm.go)
 	Code      bool // a second pool is erasure-coded (coded.go)
+	Compress  bool // and compressed (compressed.go)
 	Filler    int  // objects of that pool that are written only once
 	Verbose   func(format string, args ...any)
 	Result    *Result   // filled in when not nil
@@ -48,6 +49,8 @@ type Result struct {
 	Encoded, Rebuilt          int // generations; shards that were moved or rebuilt
 	DirectWrites              int // generations that a client's write has logged
 	DirectReads               int // ranges that holders have served to clients
+	Compressed, Tried         int // generations of frames; notes that an object did not shrink
+	DirectFrames              int // reads that a client has expanded
 	Virtual                   int64
 	Moves                     int     // PGs that the balancer moved
 	Off                       float64 // how far from its share an OSD was at the end
@@ -322,7 +325,7 @@ func (n *node) start() {
 	n.core = osd.New(osd.Config{ID: n.id, Instance: n.inst, LogKeep: 8 + w.rng.IntN(40), Faults: w.opt.Faults,
 		StrayNs: 12 * second, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
 		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes, DirectFromBytes: directBytes,
-		Logged: w.logged, Committed: w.committed,
+		FrameBytes: frameBytes, Logged: w.logged, Committed: w.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
 			w.after(0, func() {
 				if n.life == life {
