@@ -12,7 +12,7 @@ import (
 // poolCmd is `pool`.
 func poolCmd() *cobra.Command {
 	cmd := monWords("pool", "Manage pools", poolWords)
-	cmd.AddCommand(poolRmCmd())
+	cmd.AddCommand(poolRmCmd(), poolEstimateCmd())
 	return cmd
 }
 

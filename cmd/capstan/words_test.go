@@ -13,7 +13,7 @@ func TestAMissingWordIsNamed(t *testing.T) {
 		{"pool set data size", "capstan pool set NAME size|min_size|pg_num N"},
 		{"pg scrub", "capstan pg scrub PG|all"},
 		{"pg foo", "`capstan pg` has no \"foo\"; it has copies, deep-scrub,"},
-		{"pool drop x", "it has create, ls, rm, set"},
+		{"pool drop x", "it has create, estimate, ls, rm, set"},
 		{"osd crush foo", "class, move, weight"},
 		{"osd foo", "drain"},
 	} {
