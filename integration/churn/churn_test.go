@@ -25,7 +25,7 @@ func TestChurn(t *testing.T) {
 			t.Parallel()
 			t.Cleanup(func() {
 				if t.Failed() {
-					t.Logf("seed %d failed; to repeat: make churn SEED=%d", seed, seed)
+					t.Logf("seed %d failed; to repeat: make churn SEED=%d COMPRESS=%s", seed, seed, os.Getenv("COMPRESS"))
 				}
 			})
 			for _, name := range run(t, uint64(seed)) {

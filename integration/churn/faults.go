@@ -98,7 +98,7 @@ func (d *director) fillCluster(in site.Injector) (victim string, repair func()) 
 	c.Must("mkdir mnt/filler && setfattr -n ceph.dir.layout -v 'stripe_unit=4194304 object_size=4194304 pool=" + thinPool + "' mnt/filler")
 	in.Warn(site.Harm{Full: true})
 	for _, size := range []string{"4M", "64K"} {
-		err := site.Shell(c.Node, fmt.Sprintf("dd if=/dev/zero of=mnt/filler/%s bs=%[1]s oflag=sync", size))
+		err := site.Shell(c.Node, fmt.Sprintf("dd if=/dev/urandom iflag=fullblock of=mnt/filler/%s bs=%[1]s oflag=sync", size))
 		if err == nil || !strings.Contains(err.Error(), "No space left") {
 			d.t.Fatalf("filling the cluster: %v", err)
 		}

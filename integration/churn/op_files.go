@@ -20,7 +20,7 @@ func (t *turn) span() (off, length int64) {
 }
 
 func (t *turn) pwrite(off, length int64) differ.Step {
-	return differ.Step{Op: "pwrite", FD: fd, Off: off, Len: length, Fill: byte(1 + t.rng.IntN(255))}
+	return differ.Step{Op: "pwrite", FD: fd, Off: off, Len: length, Fill: byte(1 + t.rng.IntN(255)), Content: t.contentKind()}
 }
 
 // onSomeFile runs calls on a random file of the home.

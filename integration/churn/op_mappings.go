@@ -56,11 +56,7 @@ func storeToMapping(t *turn) error {
 	if _, err := t.succeed(store); err != nil {
 		return err
 	}
-	return t.unmapFile(name, func(data []byte) {
-		for i := range store.Len {
-			data[off+i] = store.Fill
-		}
-	})
+	return t.unmapFile(name, func(data []byte) { copy(data[off:], store.Content.Bytes(store.Fill, off, store.Len)) })
 }
 
 // busyMapping has root take a snapshot, on any mount, while the owner keeps storing to a mapping.

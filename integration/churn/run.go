@@ -15,7 +15,7 @@ const faultsPerRun = 5
 // run tests one seed, and returns the names of the known failures that it met. The seed decides the
 // faults and the workers' choices, but not how they interleave.
 func run(t *testing.T, seed uint64) []string {
-	w := newWorld(t)
+	w := newWorld(t, compresses(t, seed))
 	defer func() {
 		t.Logf("operations: %v", &w.operations)
 		t.Logf("refused calls: %v", &w.refused)
@@ -29,6 +29,9 @@ func run(t *testing.T, seed uint64) []string {
 	events := append(kinds[:faultsPerRun],
 		site.Fault{Name: "takeover", Inject: d.takeOver},
 		site.Fault{Name: "full-cluster", Inject: d.fillCluster})
+	if w.compressed {
+		events = append(events, site.Fault{Name: "compress-off", Inject: d.expandPools})
+	}
 	shuffle(d.rng, events)
 	for _, f := range events {
 		d.inject(f)
@@ -36,6 +39,9 @@ func run(t *testing.T, seed uint64) []string {
 	d.crew.stop()
 
 	d.logf("checking everything")
+	if w.compressed {
+		d.checkCompressed()
+	}
 	d.checkEverything()
 	d.logf("destroying two disks")
 	d.disaster()

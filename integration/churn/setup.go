@@ -33,7 +33,7 @@ revoke_deadline = "2m"`, objectBytes)
 const fewPGs = "capstan pool set data pg_num 32 && capstan pool set meta pg_num 8"
 
 // newWorld starts both clusters and their mounts, and creates the empty homes.
-func newWorld(t *testing.T) *world {
+func newWorld(t *testing.T, compressed bool) *world {
 	harness.Need(t, "setpriv")
 	harness.Need(t, "setfattr")
 	previous := harness.BinaryOf(t, harness.Releases[len(harness.Releases)-1])
@@ -46,7 +46,10 @@ func newWorld(t *testing.T) *world {
 	c.AddClient(previous, "-o allow_other,restart")
 
 	local := leash.Dir(t, "churn")
-	w := &world{t: t, cluster: c, standby: c.LAN.Add("standby"), program: filepath.Join(local, "capstan")}
+	w := &world{t: t, cluster: c, standby: c.LAN.Add("standby"), program: filepath.Join(local, "capstan"), compressed: compressed}
+	if compressed {
+		w.setCompression("on")
+	}
 	w.must(os.Chmod(local, 0o755))
 	w.must(os.Chmod(filepath.Dir(c.Admin.Dir), 0o755))
 	c.Admin.Must(fmt.Sprintf("install -m 755 %q %s", harness.Binary(t), w.program))
@@ -55,6 +58,9 @@ func newWorld(t *testing.T) *world {
 	w.standby.Must("capstan mount -o allow_other --log $PWD/log $PWD/mnt")
 	// Whatever the workers leave, the last phase finds an encoded file to lose.
 	c.Clients[0].Must("dd if=/dev/urandom of=mnt/at-rest bs=1M count=1 conv=fsync status=none")
+	if compressed {
+		c.Clients[0].Must("seq 200000 >mnt/text-at-rest")
+	}
 	w.makeHomes(local)
 	w.gateway = startGateway(w)
 	c.AwaitHealthy()

@@ -14,6 +14,8 @@ import (
 
 // world is what all workers share.
 type world struct {
+	compressed bool // see compression.go
+
 	t       *testing.T // workers only log to it
 	cluster *site.Cluster
 	standby *harness.Node // has the second cluster, and mounts it

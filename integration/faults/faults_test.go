@@ -79,24 +79,48 @@ func TestFaults(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("to repeat: make faults SEED=%d CYCLES=%d FAULTS='%s'", seed, cycles, only)
-			runCycles(t, uint64(seed), cycles, slices.Clone(kinds), false)
+			runCycles(t, uint64(seed), cycles, slices.Clone(kinds), replicated)
 		})
 	}
 	// It runs before the others. Its data pool encodes whatever rests.
 	t.Run("coded", func(t *testing.T) {
 		coded := site.Number(t, "CODED_CYCLES", 3)
 		t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d FAULTS='%s'", first, coded, only)
-		runCycles(t, uint64(first), coded, slices.Clone(kinds), true)
+		runCycles(t, uint64(first), coded, slices.Clone(kinds), encoded)
+	})
+	t.Run("compressed", func(t *testing.T) {
+		cycles := site.Number(t, "COMPRESSED_CYCLES", 3)
+		t.Logf("to repeat: make faults SEED=%d COMPRESSED_CYCLES=%d FAULTS='%s'", first, cycles, only)
+		runCycles(t, uint64(first), cycles, slices.Clone(kinds), []atRest{compressedCopies, compressedShards}[first/2%2])
 	})
 }
 
-func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, coded bool) {
+// atRest is how the data pool stores what rests.
+type atRest struct {
+	encodes, compresses bool
+}
+
+var (
+	replicated       = atRest{}
+	encoded          = atRest{encodes: true}
+	compressedCopies = atRest{compresses: true}
+	compressedShards = atRest{encodes: true, compresses: true}
+)
+
+func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
 	cl := newCluster(t, "-o restart", site.Options{Disks: true, Ranks: 1 + int(seed%2), Limit: time.Duration(5+cycles) * time.Minute})
-	if coded {
-		cl.Admin.Must("capstan config set ec_after 1ms && capstan pool set data ec 2+1")
+	if pool != replicated {
+		cl.Admin.Must("capstan config set ec_after 1ms")
 		defer func() { t.Log(cl.Admin.Must("capstan df")) }()
 	}
-	c := cycle{startCheckers(cl, seed), rand.New(rand.NewPCG(seed, 0))}
+	if pool.encodes {
+		cl.Admin.Must("capstan pool set data ec 2+1")
+	}
+	c, verifyResting := cycle{startCheckers(cl, seed), rand.New(rand.NewPCG(seed, 0))}, func() {}
+	if pool.compresses {
+		cl.Admin.Must("capstan pool set data compress on")
+		verifyResting = c.addRestingFiles()
+	}
 	for n := range cycles {
 		if n%len(kinds) == 0 {
 			c.rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
@@ -104,4 +128,5 @@ func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, coded 
 		c.run(n+1, kinds[n%len(kinds)], n >= len(kinds))
 	}
 	c.finish()
+	verifyResting()
 }
