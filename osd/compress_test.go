@@ -2,12 +2,14 @@ package osd
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
@@ -212,5 +214,24 @@ func TestOnlyTheFramesOfLostShardsAreLost(t *testing.T) {
 	}
 	if _, errno := w.readRange("o", lost[0].Off, 1); errno != object.EIO {
 		t.Errorf("the first lost byte has errno %d", errno)
+	}
+}
+
+func TestEveryCopyServesDirectReads(t *testing.T) {
+	w, data := newCompressingTrio(t, 1), textBytes(3*mib)
+	w.writeAndRest("o", 0, data)
+	holders := map[wire.OSDID]bool{}
+	for off := uint64(100); off < 3*mib; off += mib {
+		ranges, packed := w.osds[0].pgs[testPG].coder.Locate("o", off, 70_000)
+		r, table := ranges[0], frames.Table(packed.Table)
+		stored, plain := make([]byte, r.Len), make([]byte, table.PlainBytes)
+		_, err := w.stores[r.Holder.ID].Read(shards.PG(1), shards.Name(wire.ShardRef{Object: "o", ID: r.ID}), r.Off, stored)
+		if err := errors.Join(err, table.Expand(plain, stored)); err != nil || !bytes.Equal(plain[packed.Off:][:packed.Len], data[off:][:70_000]) {
+			t.Errorf("osd.%d has other bytes at %d: %v", r.Holder.ID, off, err)
+		}
+		holders[r.Holder.ID] = true
+	}
+	if len(holders) != 3 {
+		t.Errorf("the reads go to %v", holders)
 	}
 }

@@ -3,8 +3,12 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
+
+// spreadBytes of an object are read from the same copy, so that they are cached in one place.
+const spreadBytes = 1 << 20
 
 // Locate returns the ranges of shards that make up a read of an object, and their frames if they are
 // compressed. It returns nil unless all its bytes are coded, in shards that are up and not known to
@@ -24,10 +28,17 @@ func (c *Coder) Locate(name string, off, n uint64) (ranges []wire.ShardRange, pa
 		return nil, nil
 	}
 	for _, part := range m.Parts(off, off+n) {
-		shard := m.Shards[part.Shard]
-		if !c.env.Map.IsUp(shard.Holder) || slices.Contains(c.damagedIDs(name), shard.ID) {
+		sources := m.Shards[part.Shard : part.Shard+1]
+		if m.K == 1 { // all shards are equal
+			sources = m.Shards
+		}
+		sources = slices.DeleteFunc(slices.Clone(sources), func(s blockmap.Shard) bool {
+			return !c.env.Map.IsUp(s.Holder) || slices.Contains(c.damagedIDs(name), s.ID)
+		})
+		if len(sources) == 0 {
 			return nil, nil
 		}
+		shard := sources[off/spreadBytes%uint64(len(sources))]
 		ranges = append(ranges, wire.ShardRange{Holder: shard.Holder, ID: shard.ID, CRC: shard.CRC, Off: part.Off, Len: part.Len})
 	}
 	if m.Compressed() {
