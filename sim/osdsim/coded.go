@@ -172,7 +172,7 @@ func (p *codedPool) reports() []*wire.CodingStat {
 				all[num] = s.Coding
 				if s.Coding != nil && s.Broken > 0 { // what has no sound replica cannot be encoded
 					all[num] = new(*s.Coding)
-					all[num].WaitingBytes = 0
+					all[num].WaitingBytes, all[num].Misplaced = 0, 0
 				}
 			}
 		}

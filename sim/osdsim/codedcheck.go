@@ -255,13 +255,15 @@ func (p *codedPool) unsettled() string {
 	if why := w.unsettled(); why != "" {
 		return why
 	}
-	named, objects := map[string]bool{}, uint64(0)
+	named, objects, profile := map[string]bool{}, uint64(0), p.pool().Coding
 	for _, object := range slices.Sorted(maps.Keys(p.current)) {
 		m, wanted := p.current[object], w.mon.M.Holders(w.mon.M.PGOf(wire.ObjectID{Pool: p.id, Name: object}))
 		for i, name := range m.names(object) {
 			s := m.Shards[i]
 			named[name] = true
-			if !w.nodes[s.Holder.ID].store.Sound(hidden, name, s.ID) || !slices.Contains(wanted, s.Holder.ID) {
+			// Shards of an earlier profile do not move. They are reported as waiting, unless their object is broken.
+			misplaced := m.K == profile.K && m.M == profile.M && !slices.Contains(wanted, s.Holder.ID)
+			if !w.nodes[s.Holder.ID].store.Sound(hidden, name, s.ID) || misplaced {
 				return fmt.Sprintf("shard %s on osd.%d is damaged or misplaced; the holders are %v", name, s.Holder.ID, wanted)
 			}
 		}

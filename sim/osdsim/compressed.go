@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"math/bits"
 	"slices"
-	"sync"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -69,12 +68,14 @@ func (x *codedWriter) mixIn(b []byte) {
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	decoder    = sync.OnceValue(func() *zstd.Decoder {
-		d, err := zstd.NewReader(nil)
-		must.NoErr(err, "create a zstd decoder")
-		return d
-	})
+	decoder    = newDecoder()
 )
+
+func newDecoder() *zstd.Decoder {
+	d, err := zstd.NewReader(nil)
+	must.NoErr(err, "create a zstd decoder")
+	return d
+}
 
 // packedLengths reads a frame table as docs/formats.md describes it.
 func packedLengths(t *wire.FrameTable) (lengths []int, sum int) {
@@ -95,7 +96,7 @@ func expandAsDocumented(t *wire.FrameTable, packed []byte) (plain []byte, err er
 		frame, want := packed[:n], min(int(t.FrameBytes), int(t.PlainBytes)-len(plain))
 		packed = packed[n:]
 		if n != want {
-			if frame, err = decoder().DecodeAll(frame, nil); err != nil {
+			if frame, err = decoder.DecodeAll(frame, nil); err != nil {
 				return nil, err
 			}
 		}

@@ -2,7 +2,7 @@ package osdsim
 
 import (
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/capstan-fs/capstan/osd"
@@ -26,8 +26,7 @@ func TestCompressedPoolKeepsItsInvariants(t *testing.T) {
 		def = 4
 	}
 	from, n := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_COMPRESSED", def)
-	var mu sync.Mutex
-	var sum Result
+	var encoded, compressed, tried, directReads atomic.Int64
 	t.Run("seeds", func(t *testing.T) {
 		for part := range uint64(4) {
 			t.Run("", func(t *testing.T) {
@@ -41,17 +40,17 @@ func TestCompressedPoolKeepsItsInvariants(t *testing.T) {
 					if err := Run(o); err != nil {
 						t.Errorf("seed %d: %v", seed, err)
 					}
-					mu.Lock()
-					sum.Encoded, sum.Compressed = sum.Encoded+o.Result.Encoded, sum.Compressed+o.Result.Compressed
-					sum.Tried, sum.DirectFrames = sum.Tried+o.Result.Tried, sum.DirectFrames+o.Result.DirectFrames
-					mu.Unlock()
+					encoded.Add(int64(o.Result.Encoded))
+					compressed.Add(int64(o.Result.Compressed))
+					tried.Add(int64(o.Result.Tried))
+					directReads.Add(int64(o.Result.DirectFrames))
 				}
 			})
 		}
 	})
 	t.Logf("%d seeds: %d of %d generations compressed, %d objects left replicated, %d direct reads of frames",
-		n, sum.Compressed, sum.Encoded, sum.Tried, sum.DirectFrames)
-	if n >= def && !raceEnabled && min(sum.Compressed, sum.Encoded-sum.Compressed, sum.Tried, sum.DirectFrames) == 0 {
+		n, compressed.Load(), encoded.Load(), tried.Load(), directReads.Load())
+	if n >= def && !raceEnabled && min(compressed.Load(), encoded.Load()-compressed.Load(), tried.Load(), directReads.Load()) == 0 {
 		t.Error("the runs did not reach all of these")
 	}
 }
