@@ -35,7 +35,7 @@ func poolEstimateCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd)
-	cmd.Flags().IntVar(&objects, "objects", 128, "`number` of objects to read; more give a closer estimate")
+	cmd.Flags().IntVar(&objects, "objects", 128, "how many objects to read; more give a closer estimate")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
