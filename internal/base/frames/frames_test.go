@@ -10,8 +10,6 @@ import (
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
-
-	"github.com/capstan-fs/capstan/internal/base/erasure"
 )
 
 func text(n int) []byte {
@@ -122,31 +120,6 @@ func TestAFrameCannotExpandBeyondItsSize(t *testing.T) {
 	table.add(plain, bomb.Len())
 	if err := table.Expand(plain, bomb.Bytes()); !errors.Is(err, zstd.ErrDecoderSizeExceeded) {
 		t.Errorf("%d bytes that expand to 16 MiB: %v", bomb.Len(), err)
-	}
-}
-
-func TestRoomAtRest(t *testing.T) {
-	const mib = 1 << 20
-	copies, coded := Costs{erasure.Code{K: 1, M: 2}, 3}, Costs{erasure.Code{K: 4, M: 2}, 3}
-	for _, c := range []struct {
-		name        string
-		costs       Costs
-		content     []byte
-		data, plain uint64
-		shrinks     bool
-	}{
-		{"text in copies", copies, text(mib), mib, 3 * mib, true},
-		{"text in shards", coded, text(mib), mib, 3 * mib / 2, true},
-		{"random bytes", coded, noise(mib), mib, 3 * mib / 2, false},
-		{"a small object", copies, text(64 << 10), 64 << 10, 192 << 10, false},
-		{"text only where a sample falls", copies, slices.Concat(noise(112<<10), text(32<<10), noise(880<<10)), mib, 3 * mib, false},
-		{"random bytes and a hole", copies, slices.Concat(noise(mib/2), make([]byte, mib/2)), mib / 2, 3 * mib / 2, false},
-		{"mostly holes", copies, slices.Concat(text(mib/4), make([]byte, 4*mib)), mib / 4, 3 * mib / 4, false},
-	} {
-		plain, compressed := c.costs.AtRest(c.content, c.data)
-		if plain != c.plain || c.shrinks && compressed > plain/2 || !c.shrinks && compressed != plain {
-			t.Errorf("%s takes %d bytes, and %d with compression", c.name, plain, compressed)
-		}
 	}
 }
 

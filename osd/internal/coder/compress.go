@@ -21,7 +21,7 @@ type compression struct {
 	c      *Coder
 	t      *task
 	was    objectState
-	costs  frames.Costs
+	costs  erasure.Costs
 	target *encodingTarget
 	pieces []object.Piece // of the present generation
 
@@ -179,7 +179,7 @@ func (c *Coder) compressionSaving(m *blockmap.Map) uint64 {
 	if !m.Compressed() {
 		return 0
 	}
-	costs := frames.Costs{Code: m.Code(), Replicas: c.basis.replicas}
+	costs := erasure.Costs{Code: m.Code(), Replicas: c.basis.replicas}
 	now := costs.Shards(m.StoredBytes())
 	return max(costs.Plain(m.Size, m.Bytes()), now) - now
 }

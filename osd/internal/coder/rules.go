@@ -3,6 +3,7 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/erasure"
 	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -37,7 +38,7 @@ type rules struct {
 	// expand expands frames and checks them (CP2).
 	expand func(t *frames.Table, plain, packed []byte) error
 	// pays reports whether frames save enough to be stored (CP4).
-	pays func(c frames.Costs, size, data, packed uint64) bool
+	pays func(c erasure.Costs, size, data, packed uint64) bool
 	// tried reports whether an object needs no further attempt to compress it (CP5).
 	tried func(name string, s *objectState) bool
 	// packed and received see frames after the compressor and after the network. They are where a
@@ -64,7 +65,7 @@ func newRules(c *Coder) rules {
 
 		verify:   (*frames.Table).Verify,
 		expand:   (*frames.Table).Expand,
-		pays:     frames.Costs.Pays,
+		pays:     erasure.Costs.Pays,
 		tried:    c.tried,
 		packed:   func([]byte) {},
 		received: func(stored [][]byte) [][]byte { return stored },

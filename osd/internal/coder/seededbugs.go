@@ -4,6 +4,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/erasure"
 	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/env"
@@ -72,7 +73,7 @@ func (c *Coder) seedCompressionBugs(faults env.Fault) {
 		}
 	}
 	if faults.Has(env.CompressAtALoss) {
-		c.rules.pays = func(_ frames.Costs, _, _, _ uint64) bool { return true }
+		c.rules.pays = func(_ erasure.Costs, _, _, _ uint64) bool { return true }
 	}
 	if faults.Has(env.AttemptsForgotten) {
 		c.rules.tried = func(_ string, s *objectState) bool { return s.blocks.Compressed() }

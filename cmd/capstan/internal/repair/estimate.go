@@ -10,7 +10,6 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/base/erasure"
-	"github.com/capstan-fs/capstan/internal/base/frames"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -109,7 +108,7 @@ func (s *objectStore) sample(ctx context.Context, pool uint32, objects int) ([]s
 
 // measure fills in the result, by scaling the sample up to what the pool stores.
 func (s *objectStore) measure(ctx context.Context, pool clustermap.Pool, sample []sampledObject, result *Estimate) error {
-	costs := frames.Costs{Code: erasure.Code{K: 1, M: pool.Size - 1}, Replicas: pool.Size}
+	costs := erasure.Costs{Code: erasure.Code{K: 1, M: pool.Size - 1}, Replicas: pool.Size}
 	if pool.Coding.On() {
 		costs.Code = erasure.Code{K: pool.Coding.K, M: pool.Coding.M}
 	}
