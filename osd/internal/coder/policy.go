@@ -31,7 +31,9 @@ const (
 
 func (c *Coder) code() erasure.Code { return erasure.Code{K: c.basis.coding.K, M: c.basis.coding.M} }
 
-func (c *Coder) costs() erasure.Costs { return erasure.Costs{Code: c.code(), Replicas: c.basis.replicas} }
+func (c *Coder) costs() erasure.Costs {
+	return erasure.Costs{Code: c.code(), Replicas: c.basis.replicas}
+}
 
 // obsolete reports whether the pool's settings rule a generation out, or its shards take no less room
 // than replicas of the blocks that are left of it.
