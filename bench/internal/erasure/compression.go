@@ -102,7 +102,11 @@ func (b *compressionBench) measure() {
 	if b.wants("fsync") {
 		b.storeHotFiles()
 		b.sys.settle()
+		cpu, disks := b.osdCPU(), b.disks.Counters()
 		b.fsync("4 KiB write and fsync")
+		writes := float64(b.writes + hotCount)
+		b.report("OSDs' CPU ms and disks' KiB for each", fmt.Sprintf("%.2f, %.1f", // these depend less on other load
+			(b.osdCPU()-cpu).Seconds()*1e3/writes, float64(b.disks.Counters().Bytes-disks.Bytes)/1024/writes))
 	}
 	if b.wants("write") {
 		cpu := b.osdCPU()
