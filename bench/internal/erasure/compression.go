@@ -102,6 +102,7 @@ func (b *compressionBench) measure() {
 	if b.wants("fsync") {
 		b.storeHotFiles()
 		b.sys.settle()
+		time.Sleep(5 * time.Second) // until the OSDs have given back the processors that they took for that
 		cpu, disks := b.osdCPU(), b.disks.Counters()
 		b.fsync("4 KiB write and fsync")
 		writes := float64(b.writes + hotCount)
