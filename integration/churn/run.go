@@ -15,7 +15,7 @@ const faultsPerRun = 5
 // run tests one seed, and returns the names of the known failures that it met. The seed decides the
 // faults and the workers' choices, but not how they interleave.
 func run(t *testing.T, seed uint64) []string {
-	w := newWorld(t, site.Encrypts(seed))
+	w := newWorld(t, site.Encrypts(seed), compresses(t, seed))
 	defer func() {
 		t.Logf("operations: %v", &w.operations)
 		t.Logf("refused calls: %v", &w.refused)
@@ -32,6 +32,9 @@ func run(t *testing.T, seed uint64) []string {
 	if site.Encrypts(seed) {
 		events = append(events, site.Rotation)
 	}
+	if w.compressed {
+		events = append(events, site.Fault{Name: "compress-off", Inject: d.expandPools})
+	}
 	shuffle(d.rng, events)
 	for _, f := range events {
 		d.inject(f)
@@ -39,6 +42,9 @@ func run(t *testing.T, seed uint64) []string {
 	d.crew.stop()
 
 	d.logf("checking everything")
+	if w.compressed {
+		d.checkCompressed()
+	}
 	d.checkEverything()
 	d.logf("destroying two disks")
 	d.disaster()
