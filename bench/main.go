@@ -53,6 +53,7 @@ var commands = []command{
 	{"osds", "object I/O beside a local file and rados bench", osds.Run},
 	{"erasure", "space, speed and latency of a 4+2 pool, beside replicas and Ceph's", erasure.Run},
 	{"encryption", "CPU and time of an encrypted cluster, beside one with TLS alone", encryption.Run},
+	{"compression", "space and speed of pools with and without compression, beside BlueStore's zstd", erasure.RunCompression},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},
 	{"creates", "one row of clients, on a cluster that you provide", clients.Creates},

@@ -72,6 +72,7 @@ var exampleArgs = map[string]string{
 	"pg revive":        "2.7 osd.3 --yes",
 	"pg scrub":         "2.7",
 	"pool create":      "fast size=3 pg_num=64 class=ssd",
+	"pool estimate":    "data",
 	"pool ls":          "",
 	"pool rm":          "fast --yes",
 	"pool set":         "data pg_num 64",

@@ -40,6 +40,9 @@ func init() {
 	for _, pkg := range []string{"osd/internal/blockmap", "osd/internal/coder"} {
 		allowed[pkg] = append(allowed[pkg], erasure)
 	}
+	for _, pkg := range []string{"osd", "osd/internal/blockmap", "osd/internal/coder"} {
+		allowed[pkg] = append(allowed[pkg], "internal/base/frames")
+	}
 	for _, pkg := range []string{"osd", "osd/internal/object"} {
 		allowed[pkg] = append(allowed[pkg], "internal/base/layers", "internal/base/lostdata")
 	}

@@ -1,7 +1,6 @@
 package differ
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -88,7 +87,7 @@ var calls = map[string]func(*call) error{
 }
 
 func (c *call) path() string { return c.dir + "/" + c.Path }
-func (c *call) data() []byte { return bytes.Repeat([]byte{c.Fill}, int(c.Len)) }
+func (c *call) data() []byte { return c.Content.Bytes(c.Fill, c.Off, c.Len) }
 
 func (c *call) fd() int {
 	if fd, open := c.fds[c.FD]; open {

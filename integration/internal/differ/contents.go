@@ -76,10 +76,16 @@ func readXattrs(path string) (text string, err error) {
 	return text, nil
 }
 
-// runs prints bytes run-length encoded, as in "00*4000 1f*96".
+// runs prints bytes run-length encoded, as in "00*4000 1f*96". A checksum stands for what follows
+// very many runs.
 func runs(b []byte) string {
+	const maxRuns = 1024
 	var text []string
 	for len(b) > 0 {
+		if len(text) == maxRuns {
+			text = append(text, fmt.Sprintf("and %d bytes with crc %08x", len(b), crc32.ChecksumIEEE(b)))
+			break
+		}
 		n := 1
 		for n < len(b) && b[n] == b[0] {
 			n++

@@ -7,6 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/integration/internal/mixed"
+
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
 )
 
@@ -55,6 +57,7 @@ type Step struct {
 	UID, GID int
 	Off, Len int64
 	Fill     byte
+	Content  mixed.Kind // of the bytes that Fill stands for
 	Value    []byte
 	Times    []unix.Timespec
 }
@@ -77,6 +80,7 @@ func (s Step) Call() string {
 	add(s.Op == "chown", fmt.Sprintf("%d:%d", s.UID, s.GID))
 	add(s.Off != 0 || s.Len != 0, fmt.Sprintf("off=%d len=%d", s.Off, s.Len))
 	add(s.Fill != 0, fmt.Sprintf("fill=%02x", s.Fill))
+	add(s.Content != mixed.Constant, fmt.Sprint("content=", s.Content))
 	add(s.Value != nil, fmt.Sprintf("value=%x", s.Value))
 	add(s.Times != nil, fmt.Sprint(s.Times))
 	add(s.Timing == racing, "(races with the next step)")

@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
+
+	"github.com/capstan-fs/capstan/integration/internal/mixed"
 )
 
 // Data is the run-length encoded contents of a file. Equal contents have equal runs.
 type Data []Run
 
-// Run is a sequence of equal bytes.
+// Run is a sequence of equal bytes, or of the mixed content with that fill.
 type Run struct {
+	Kind mixed.Kind
 	Byte byte
 	Len  int64
 }
@@ -18,16 +21,34 @@ type Run struct {
 // Encode returns the runs of b.
 func Encode(b []byte) Data { return Data(nil).extended(b) }
 
+// cellBytes are the aligned ranges in which mixed content is recognized. A file that has some must be
+// encoded in pieces of whole cells.
+const cellBytes = 64
+
 func (d Data) extended(b []byte) Data {
-	for len(b) > 0 {
-		n := runLength(b)
-		if len(d) == 0 || d[len(d)-1].Byte != b[0] {
-			d = append(d, Run{Byte: b[0]})
+	for off := d.Size(); len(b) > 0; {
+		r := firstRun(b, off)
+		if last := len(d) - 1; last >= 0 && d[last].Kind == r.Kind && d[last].Byte == r.Byte {
+			d[last].Len += r.Len
+		} else {
+			d = append(d, r)
 		}
-		d[len(d)-1].Len += int64(n)
-		b = b[n:]
+		b, off = b[r.Len:], off+r.Len
 	}
 	return d
+}
+
+func firstRun(b []byte, off int64) Run {
+	for kind := mixed.Text; kind < mixed.Kinds && off%cellBytes == 0 && len(b) >= cellBytes; kind++ {
+		if fill, ok := kind.Match(b[:cellBytes], off); ok {
+			return Run{Kind: kind, Byte: fill, Len: cellBytes}
+		}
+	}
+	n := int64(runLength(b))
+	if end := (off + n) / cellBytes * cellBytes; end > off { // the next cell may be mixed
+		n = end - off
+	}
+	return Run{Byte: b[0], Len: n}
 }
 
 // runLength counts the bytes at the start of b that equal the first.
@@ -55,7 +76,7 @@ func (d Data) Size() (size int64) {
 func (d Data) Bytes() []byte {
 	b := make([]byte, 0, d.Size())
 	for _, r := range d {
-		b = append(b, bytes.Repeat([]byte{r.Byte}, int(r.Len))...)
+		b = append(b, r.Kind.Bytes(r.Byte, int64(len(b)), r.Len)...)
 	}
 	return b
 }
@@ -65,6 +86,9 @@ func (d Data) String() string {
 	text := make([]string, len(d))
 	for i, r := range d {
 		text[i] = fmt.Sprintf("%02x*%d", r.Byte, r.Len)
+		if r.Kind != mixed.Constant {
+			text[i] += fmt.Sprintf("(content %d)", r.Kind)
+		}
 	}
 	return strings.Join(text, " ")
 }

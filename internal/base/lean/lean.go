@@ -47,7 +47,8 @@ func Processors(ctx context.Context, most int) {
 			case <-t.C:
 			}
 			now, used := time.Now(), cpuTime()
-			if g.turn(float64(used-cpu) / float64(now.Sub(at))) {
+			raised := spareWanted.Swap(false) && g.keepSpare()
+			if g.turn(float64(used-cpu)/float64(now.Sub(at))) || raised {
 				runtime.GOMAXPROCS(g.procs)
 			}
 			at, cpu = now, used

@@ -70,7 +70,7 @@ func (s *Status) warnOfShards(c *mon.PoolCoding) {
 
 // CodingText describes an erasure-coded pool in one line.
 func CodingText(c mon.PoolCoding) string {
-	parts := []string{fmt.Sprintf("pool %s (%s): %s encoded", c.Pool, c.Profile, report.Size(c.Bytes)), report.Size(c.SavedBytes) + " saved"}
+	parts := savingParts(c)
 	if c.WaitingBytes > 0 {
 		waiting := report.Size(c.WaitingBytes) + " waiting"
 		if c.Waits != "" {
