@@ -12,9 +12,10 @@ import (
 )
 
 // `ls -l` of files that other hosts are writing has to pause each writer. So the client asks for many
-// at once, and the rank keeps their attributes still for as long as the program should need.
+// at once, and the rank keeps their attributes still for as long as the program should need. The stat of
+// the first file of a batch asks for the next batch, so two are held at most.
 const (
-	statBatch = 64
+	statBatch = 32
 	statRows  = 1024                   // of the listing are searched for them
 	statCost  = 500 * time.Microsecond // of a hold for each file, besides the round trips
 )
@@ -32,6 +33,9 @@ func (w *Walker) Stat(o *op.Op, in *inode.Inode, mask wire.AttrMask) error {
 				return err
 			}
 		}
+		if took, leads := in.StatAhead.TakeLead(); leads && in.HeldStill() {
+			w.statAfter(o, in, took)
+		}
 		if in.Knows(mask) || in.HeldStill() {
 			return nil
 		}
@@ -39,11 +43,15 @@ func (w *Walker) Stat(o *op.Op, in *inode.Inode, mask wire.AttrMask) error {
 	}
 	began, written := w.inodes.Env.Now(), isWritten(in)
 	err := w.requests.FetchFor(o, in, mask, true)
-	if at := in.Location(); err == nil && written {
-		took := time.Duration(w.inodes.Env.Now() - began)
-		w.inodes.Visit(o, at.Parent, func(dir *inode.Inode) { w.statAhead(o, dir, in.Ino, took) })
+	if err == nil && written {
+		w.statAfter(o, in, time.Duration(w.inodes.Env.Now()-began))
 	}
 	return err
+}
+
+// statAfter asks for the files that follow in. took is what one stat costs without that.
+func (w *Walker) statAfter(o *op.Op, in *inode.Inode, took time.Duration) {
+	w.inodes.Visit(o, in.Location().Parent, func(dir *inode.Inode) { w.statAhead(o, dir, in.Ino, took) })
 }
 
 // isWritten reports whether in is a file that only other hosts use, and whose size they may change.
@@ -68,7 +76,7 @@ func (w *Walker) statAhead(o *op.Op, dir *inode.Inode, file wire.Ino, took time.
 		return
 	}
 	rows = rows[i+1:]
-	hold := min(3*took+time.Duration(min(len(rows), statBatch))*statCost, wire.MaxStatHold)
+	hold := min(3*took+time.Duration(min(len(rows), 2*statBatch))*statCost, wire.MaxStatHold)
 	for asked := 0; len(rows) > 0 && asked < statBatch; rows = rows[1:] {
 		if rows[0].Mode&syscall.S_IFMT != syscall.S_IFREG {
 			continue
@@ -81,6 +89,9 @@ func (w *Walker) statAhead(o *op.Op, dir *inode.Inode, file wire.Ino, took time.
 				StatOnly: true, HoldUs: uint32(hold.Microseconds())})
 			cl.Abandoned, cl.Progress = true, nil
 			in.StatAhead = prefetchstate.NewStatAhead(&cl.Call, in.At, now+int64(hold-hold/50))
+			if asked == 0 {
+				in.StatAhead.Lead(took)
+			}
 			w.requests.Start(cl, in)
 			asked++
 		})

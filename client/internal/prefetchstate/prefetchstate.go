@@ -3,6 +3,8 @@
 package prefetchstate
 
 import (
+	"time"
+
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
@@ -39,6 +41,18 @@ type StatAhead struct {
 	at    *session.Session
 	link  uint64
 	until int64
+
+	leads bool
+	took  time.Duration
+}
+
+// Lead marks the first of a batch. took is what the stat before it has cost.
+func (s *StatAhead) Lead(took time.Duration) { s.leads, s.took = true, took }
+
+// TakeLead removes that mark, and reports whether it was there.
+func (s *StatAhead) TakeLead() (took time.Duration, leads bool) {
+	leads, s.leads = s.leads, false
+	return s.took, leads
 }
 
 // NewStatAhead precedes the start of a call to a rank.
