@@ -85,14 +85,7 @@ var verbs = []verb{
 		o, err := l.osd(a[0])
 		return &OSDPlace{ID: o.ID, In: true, Reweight: crush.One}, err
 	}},
-	{"osd reweight", "ID SHARE", 2, 2, func(l *Leader, a []string) (Change, error) {
-		o, err := l.osd(a[0])
-		f, ferr := strconv.ParseFloat(a[1], 64)
-		if err == nil && (ferr != nil || f < 0 || f > 1) {
-			err = fmt.Errorf("a share is a number from 0 to 1, not %q", a[1])
-		}
-		return &OSDPlace{ID: o.ID, In: o.In, Reweight: uint32(f * crush.One)}, err
-	}},
+	{"osd reweight", "ID SHARE", 2, 2, (*Leader).reweight},
 	{"osd drain", "ID", 1, 1, (*Leader).drain},
 	{"osd rm", "ID", 1, 1, func(l *Leader, a []string) (Change, error) {
 		o, err := l.osd(a[0])
