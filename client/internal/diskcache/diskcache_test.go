@@ -197,7 +197,9 @@ func TestSmallEntriesLeaveInodesToOthers(t *testing.T) {
 		for i := range 110 {
 			newSource(wire.Ino(i), 2000).read(t, c, 0, 1)
 		}
-		if free() < inodes/10 || free() > inodes/4 || c.Stats() != (Stats{Missed: 110, Stored: 110 * 2000}) {
+		// About 90 fit without eviction, which may also take an entry that is being written.
+		stored := c.Stats().Stored / 2000
+		if free() < inodes/10 || free() > inodes/4 || stored < 100 || c.Stats().Errors > 0 {
 			t.Errorf("%d of %d inodes are free: %+v", free(), inodes, c.Stats())
 		}
 		others = inodes
