@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
 )
 
 // The backup predates a PG split, a second rank and writes that osd.0 missed. Its own maps would
@@ -79,4 +81,42 @@ func TestOSDRefusesMonitorsThatWentBack(t *testing.T) {
 	must(t, os.CopyFS(store, os.DirFS(old)))
 	blocked(t, harness.Binary(t), "mon", "--conf", c.Conf(), "--data", filepath.Dir(store))
 	refuses(t, c, []string{"osd.0", "mon restore"}, "osd", "--id", "0", "--data", filepath.Join(c.Dir, "osd.0"))
+}
+
+// An OSD of 0.3.0 hangs while compression is turned on, and is refused afterwards. It goes on saving the
+// maps that it gets, and those show the compressed pool as an erasure-coded one.
+func TestRestoreIgnoresTheMapsOfARefusedOSD(t *testing.T) {
+	old := harness.BinaryOf(t, "0.3.0")
+	c := eagerCluster(t, 4)
+	c.UseBinary(old)
+	c.Restart("osd.3")
+	c.UseBinary(harness.Binary(t))
+	c.WaitClean(time.Minute)
+	mnt, backup := c.Mount(), filepath.Join(t.TempDir(), "backup")
+	files := map[string][]byte{"text": mixedText(0, 5<<20)}
+	storeAt(t, mnt+"/text", files["text"], 0)
+	c.Unmount(mnt)
+	c.Must("mon", "backup", backup)
+
+	refused := c.Proc("osd.3").PID
+	must(t, syscall.Kill(refused, syscall.SIGSTOP))
+	saysEventually(t, c, []string{"osd.3    DOWN"}, "status")
+	c.Must("osd", "out", "3")
+	c.Must("pool", "set", "data", "compress", "on")
+	awaitCoding(t, c, "compressed", compressedAtLeast(5<<20))
+	c.Kill("osd.0", "osd.1", "osd.2")
+	must(t, syscall.Kill(refused, syscall.SIGCONT))
+	within(t, 30, "the refused OSD has the newest maps", func() bool {
+		saved, err := mapfile.ReadCopy(filepath.Join(c.Dir, "osd.3", mapfile.Name))
+		return err == nil && saved.OSD.UsesCoding() && !saved.OSD.OSDs[0].Up
+	})
+
+	c.Stop()
+	must(t, os.RemoveAll(filepath.Join(c.Dir, "mon.a")))
+	c.Must("mon", "restore", backup, "--data", filepath.Join(c.Dir, "mon.a"))
+	c.Start()
+	c.WaitClean(time.Minute)
+	says(t, c, []string{"pool data (1+2)"}, "df")
+	awaitCoding(t, c, "still compressed", compressedAtLeast(5<<20))
+	wantStored(t, c, "restored", files)
 }

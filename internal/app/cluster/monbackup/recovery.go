@@ -33,10 +33,10 @@ func (r *Recovery) Add(c mapfile.Copy) error {
 		return fmt.Errorf("the maps of osd.%d are of cluster %v, the backup is of %v", c.Owner.ID, c.OSD.Cluster, r.state.OSD.Cluster)
 	}
 	r.heard[c.Owner] = true
-	if c.OSD.Epoch > r.state.OSD.Epoch {
+	if supersedes(c.OSD, r.state.OSD, c.OSD.Epoch > r.state.OSD.Epoch, osdMapHides) {
 		r.state.OSD = c.OSD
 	}
-	if c.FS.Epoch > r.state.FS.Epoch {
+	if supersedes(c.FS, r.state.FS, c.FS.Epoch > r.state.FS.Epoch, fsMapHides) {
 		r.state.FS = c.FS
 	}
 	return nil
