@@ -26,3 +26,7 @@ func savingParts(c mon.PoolCoding) []string {
 	byCoding := max(c.SavedBytes, z.SavedBytes) - z.SavedBytes
 	return []string{encoded, report.Size(byCoding) + " saved by coding", compressed, saved}
 }
+
+func corruptFramesWarning(osd, host string, n uint64) Warning {
+	return warn("FRAMES_CORRUPT", osd, "", "%s on %s has met corrupt compressed data %d times since it started", osd, host, n)
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/osd"
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 )
 
@@ -85,6 +86,10 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 					networks[name] = network
 				}
 				mu.Unlock()
+				var stats osd.Stats
+				if ask(name, "stats", &stats) == nil && stats.CorruptFrames > 0 {
+					add(corruptFramesWarning(name, st.Host, stats.CorruptFrames))
+				}
 				if st.HostFull {
 					add(warn("OSD_HOST_FULL", name, fmt.Sprintf("make room in the file system of %s, or delete files of Capstan", st.Dir), "writes of %s wait: the file system of %s has no room", name, st.Dir))
 				}
