@@ -112,7 +112,8 @@ func Open(path string) (_ *File, err error) {
 	return f, nil
 }
 
-// BuffersDirectWrites reports whether the file is encrypted in software. ext4 then ignores O_DIRECT.
+// BuffersDirectWrites reports whether ext4 ignores O_DIRECT, because it encrypts the file in the page
+// cache. It does not if the block layer encrypts, as on Linux 7.3 or with the mount option inlinecrypt.
 func BuffersDirectWrites(f *os.File) bool {
 	var st unix.Statx_t
 	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &st)

@@ -144,10 +144,13 @@ func (d *Daemon) finishErasing() error {
 	if !encryption.IsGivenUp(d.dir.Path) {
 		return nil
 	}
-	// Only a disk with the store's label is erased. There is none once an earlier attempt got that far.
+	// Only a disk with the store's label is erased, or a blank one.
 	device, err := store.LocateDevice(d.dir.File("store"))
 	if err != nil {
-		device = ""
+		device, err = encryption.BlankedDisk(d.dir.Path, d.env.Conf.OSDDevice)
+	}
+	if err != nil {
+		return err
 	}
 	d.env.Log.Warn().Str("dir", d.dir.Path).Str("device", device).Msg("erasing the plain store; the cluster refills an encrypted one")
 	return encryption.EraseGivenUp(d.dir.Path, device)

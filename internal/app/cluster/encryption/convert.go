@@ -117,6 +117,22 @@ func GiveUp(data *datadir.Dir) error {
 // IsGivenUp reports whether GiveUp was called, and EraseGivenUp has not finished.
 func IsGivenUp(dir string) bool { return exists(filepath.Join(dir, erasingFile)) }
 
+// BlankedDisk returns the disk for EraseGivenUp if none has the store's label. That is the one that the
+// OSD is to use, provided that an earlier attempt has blanked it. Otherwise the plain disk is not attached.
+func BlankedDisk(dir, named string) (string, error) {
+	if named == "" || DiskOf(dir) != "" {
+		return "", nil
+	}
+	d, err := blockdev.Open(named, os.O_RDONLY)
+	if err == nil {
+		err = errors.Join(checkBlank(d), d.Close())
+	}
+	if err != nil {
+		return "", fmt.Errorf("its plain disk is still to be erased: attach it, or a blank one: %w", err)
+	}
+	return named, nil
+}
+
 // EraseGivenUp empties the data directory. It first blanks the store's raw disk, if one is named.
 func EraseGivenUp(dir, device string) (err error) {
 	discarded := true

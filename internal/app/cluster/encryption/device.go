@@ -196,12 +196,8 @@ func (s *Store) formatVolume(ctx context.Context, r *deviceRecord) (err error) {
 		return err
 	}
 	if !r.isAt(r.Path) {
-		content, err := d.Content()
-		if err != nil {
+		if err := checkBlank(d); err != nil {
 			return err
-		}
-		if content != "" {
-			return fmt.Errorf("%s holds %s; choose a blank device, or destroy its content with `capstan osd wipe %[1]s`", r.Path, content)
 		}
 	}
 	r.Bytes = d.Bytes
@@ -210,6 +206,14 @@ func (s *Store) formatVolume(ctx context.Context, r *deviceRecord) (err error) {
 	}
 	header := luks.Header{UUID: r.UUID, Label: s.data.Meta.Name, Subsystem: subsystemPrefix + s.data.Meta.Cluster}
 	return luks.Format(ctx, d, header, s.keys.device)
+}
+
+func checkBlank(d *blockdev.Device) error {
+	content, err := d.Content()
+	if err != nil || content == "" {
+		return err
+	}
+	return fmt.Errorf("%s holds %s; choose a blank device, or destroy its content with `capstan osd wipe %[1]s`", d.Name(), content)
 }
 
 func checkSize(d *blockdev.Device) error {

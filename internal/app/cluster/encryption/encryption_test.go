@@ -193,22 +193,54 @@ func TestAConfigurationThatAnEditorHasExposedIsHiddenAgain(t *testing.T) {
 	wantError(t, UnlockHost(t.Context(), s.root, ""), "belongs to another user")
 }
 
-// Such a write would block in a system call that Go's scheduler does not know of.
-func TestTheLogOfAnEncryptedStoreIsNotWrittenAsynchronously(t *testing.T) {
+// Depending on its version and the mount's options, the kernel may ignore O_DIRECT for an encrypted file.
+// An asynchronous write would then block in a system call that Go's scheduler does not know of.
+func TestAnEncryptedLogIsWrittenAsynchronouslyOnlyWithDirectIO(t *testing.T) {
 	s := newScene(t)
 	s.open()
 	s.write(storeDir, "")
-	if f, err := syncwrite.Open(s.data.File("store/snapshots/state")); !errors.Is(err, errors.ErrUnsupported) {
-		t.Errorf("got %v, %v", f, err)
+	path := s.data.File("store/snapshots/state")
+	must(t, os.WriteFile(path, make([]byte, 4096), 0o600))
+	run(t, "dd", "of="+path, "oflag=nocache", "conv=notrunc,fdatasync", "count=0") // drops its pages
+	run(t, "dd", "if="+path, "of=/dev/null", "iflag=direct", "bs=4096")
+	buffered := run(t, "fincore", "--noheadings", "--output=PAGES", path) != "0"
+
+	f, err := syncwrite.Open(path)
+	if err == nil {
+		must(t, f.Close())
 	}
+	if errors.Is(err, errors.ErrUnsupported) != buffered {
+		t.Errorf("Open returns %v; a direct read fills the page cache: %v", err, buffered)
+	}
+}
+
+func blankDisk(t *testing.T, size string) string {
+	image := filepath.Join(t.TempDir(), "raw")
+	run(t, "truncate", "-s", size, image)
+	disk := run(t, "losetup", "--find", "--show", image)
+	t.Cleanup(func() { run(t, "losetup", "--detach", disk) })
+	return disk
+}
+
+// Otherwise the OSD would forget its plain disk, and report that as discarded.
+func TestAnErasureWaitsForItsDisk(t *testing.T) {
+	dir, disk := t.TempDir(), blankDisk(t, "8M")
+	if got, err := BlankedDisk(dir, disk); got != disk || err != nil {
+		t.Errorf("a blank disk: %q, %v", got, err)
+	}
+	if got, err := BlankedDisk(dir, ""); got != "" || err != nil {
+		t.Errorf("an OSD without a raw disk: %q, %v", got, err)
+	}
+	_, err := BlankedDisk(dir, "/dev/not-attached")
+	wantError(t, err, "still to be erased")
+	run(t, "mkfs.ext4", "-q", disk)
+	_, err = BlankedDisk(dir, disk)
+	wantError(t, err, disk+" holds ")
 }
 
 func TestAVolumeIsFormattedOnlyOnABlankDiskOrItsOwn(t *testing.T) {
 	s := newScene(t)
-	image := filepath.Join(t.TempDir(), "raw")
-	run(t, "truncate", "-s", "70657K", image) // no other device has that size
-	disk := run(t, "losetup", "--find", "--show", image)
-	t.Cleanup(func() { run(t, "losetup", "--detach", disk) })
+	disk := blankDisk(t, "70657K") // no other device has that size
 	run(t, "cryptsetup", "--version")
 	store, r := s.open(), deviceRecord{UUID: wire.UUID{7}.String(), Path: disk}
 
