@@ -2,6 +2,7 @@ package prefetch_test
 
 import (
 	"fmt"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -147,4 +148,38 @@ func TestTheNextNameOfASeriesIsLookedUpAhead(t *testing.T) {
 			}
 		})
 	}
+}
+
+// `ls -l` must not wait for a round trip at the start of each batch.
+func TestTheFirstStatOfABatchAsksForTheNext(t *testing.T) {
+	const first, batch = 10, 32
+	run(t, func(w *ct.World, p *prefetch.Walker) {
+		const written = ct.Shared &^ caps.FileShared // by another host
+		var files []*wire.InodeStat
+		for ino := wire.Ino(first); ino < first+4*batch; ino++ {
+			files = append(files, file(ino, written))
+		}
+		dir := listed(w, files...)
+		w.With(dir, func(o *op.Op) { p.Listing(o, dir) })
+		stat := func(ino wire.Ino) *ct.Operation {
+			in := w.Inodes.Get(ino)
+			return w.Go(in, func(o *op.Op) error { return p.Stat(o, in, wire.MaskAll) })
+		}
+		answer := func(from wire.Ino, n int) {
+			for i, r := range w.AskedAll(slices.Repeat([]wire.Op{wire.OpGetattr}, n)...) {
+				ct.Equal(w, "inode", r.Ino, from+wire.Ino(i))
+				w.Reply(r, wire.Reply{Target: file(r.Ino, written), Held: r.HoldUs > 0})
+			}
+		}
+		for ino := wire.Ino(first); ino < first+2; ino++ {
+			waiting := stat(ino).Waits()
+			answer(ino, 1)
+			waiting.Ends(nil)
+		}
+		answer(first+2, batch)
+		stat(first + 2).Ends(nil)
+		answer(first+2+batch, batch)
+		stat(first + 3).Ends(nil)
+		w.AskedAll()
+	})
 }
