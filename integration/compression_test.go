@@ -196,29 +196,8 @@ func TestDifferentialOnACompressedPool(t *testing.T) {
 	runDifferential(t, a, b, local, nil, "resting")
 }
 
-// Mounts of the releases read and overwrite compressed files, also one that was there before.
 func TestReleasedMountsUseACompressedPool(t *testing.T) {
-	for _, version := range harness.Releases {
-		t.Run(version, func(t *testing.T) {
-			old := harness.BinaryOf(t, version)
-			c := eagerCluster(t, 3, harness.OpenFor(version))
-			data := mixedText(0, 5<<20)
-			c.UseBinary(old)
-			mnt := c.Mount()
-			storeAt(t, mnt+"/big", data, 0)
-			for _, setting := range [][2]string{{"compress", "on"}, {"ec", "2+1"}} {
-				c.UseBinary(harness.Binary(t))
-				c.Must("pool", "set", "data", setting[0], setting[1])
-				awaitCoding(t, c, "compressed", func(s mon.PoolCoding) bool {
-					return compressedAtLeast(5<<20-8192)(s) && (setting[0] != "ec" || s.SpareOSDs == 1)
-				})
-				storeAt(t, mnt+"/big", []byte(setting[0]), 4095)
-				copy(data[4095:], setting[0])
-				c.UseBinary(old)
-				wantStored(t, c, "through "+version, map[string][]byte{"big": data})
-			}
-			c.Unmount(mnt)
-			c.UseBinary(harness.Binary(t))
-		})
-	}
+	compressed := compressedAtLeast(5<<20 - 8192)
+	encoded := func(s mon.PoolCoding) bool { return compressed(s) && s.SpareOSDs == 1 }
+	useWithReleasedMounts(t, mixedText(0, 5<<20), poolStep{"compress", "on", compressed}, poolStep{"ec", "2+1", encoded})
 }

@@ -242,25 +242,39 @@ func TestDifferentialOnAnErasureCodedPool(t *testing.T) {
 	runDifferential(t, a, b, local, nil, "resting")
 }
 
-// Mounts of the releases read and overwrite coded files.
-func TestReleasedMountsUseAnErasureCodedPool(t *testing.T) {
+// poolStep changes a setting of the data pool, and says when the data has its new form.
+type poolStep struct {
+	setting, value string
+	reached        func(mon.PoolCoding) bool
+}
+
+// useWithReleasedMounts reads and overwrites a file through mounts of each release after each step. One of
+// the mounts is older than the steps.
+func useWithReleasedMounts(t *testing.T, content []byte, steps ...poolStep) {
 	for _, version := range harness.Releases {
 		t.Run(version, func(t *testing.T) {
 			old := harness.BinaryOf(t, version)
 			c := eagerCluster(t, 3, harness.OpenFor(version))
-			data := noise(1, 5<<20)
+			data := slices.Clone(content)
 			c.UseBinary(old)
 			mnt := c.Mount()
-			c.UseBinary(harness.Binary(t))
 			storeAt(t, mnt+"/big", data, 0)
-			c.Must("pool", "set", "data", "ec", "2+1")
-			awaitCoding(t, c, "encoded", encodedAtLeast(5<<20))
-			storeAt(t, mnt+"/big", []byte("changed"), 4093)
-			copy(data[4093:], "changed")
-			c.UseBinary(old)
-			wantStored(t, c, "through "+version, map[string][]byte{"big": data})
+			for _, step := range steps {
+				c.UseBinary(harness.Binary(t))
+				c.Must("pool", "set", "data", step.setting, step.value)
+				awaitCoding(t, c, step.setting, step.reached)
+				change := "changed by " + step.setting
+				storeAt(t, mnt+"/big", []byte(change), 4093)
+				copy(data[4093:], change)
+				c.UseBinary(old)
+				wantStored(t, c, "through "+version, map[string][]byte{"big": data})
+			}
 			c.Unmount(mnt)
 			c.UseBinary(harness.Binary(t))
 		})
 	}
+}
+
+func TestReleasedMountsUseAnErasureCodedPool(t *testing.T) {
+	useWithReleasedMounts(t, noise(1, 5<<20), poolStep{"ec", "2+1", encodedAtLeast(5 << 20)})
 }
