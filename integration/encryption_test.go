@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/browser"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/monbackup"
@@ -367,4 +368,23 @@ func TestAnOrdinaryUserRunsAnEncryptedTestCluster(t *testing.T) {
 	h.Must(mount + " && test ! -e var/dev/capstan.conf")
 	h.Must(up)
 	wantAnswer(t, h, user+" encryption status --conf var/dev/capstan.conf", "3 of 3 places are encrypted")
+}
+
+func TestDashboardCountsEncryptedPlaces(t *testing.T) {
+	need(t, "chromium")
+	dir := mountDisk(t, encryptableDisk(t), "ext4", "")
+	up := []string{"dev", "up", "--secure", "--osds", "1", "--osd-size", "64MiB", "--dir", dir + "/dev", "--secret-from", "command:echo " + secret.New()}
+	defer mustExec(t, harness.Binary(t), "dev", "down", "--dir", dir+"/dev")
+	mustExec(t, harness.Binary(t), up...)
+	url, _ := startDashboard(t, dir+"/dev/capstan.conf")
+	p := dashboardPage{browser.Start(t), t}
+	p.Open(url)
+	p.await("#health", "3/3 places encrypted")
+	p.shoot("encrypted")
+}
+
+func encryptableDisk(t *testing.T) string {
+	disk, _ := attachDisk(t, diskImage(t, 512))
+	mustExec(t, "mkfs.ext4", "-q", "-O", "encrypt", disk)
+	return disk
 }
