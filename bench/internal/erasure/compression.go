@@ -14,7 +14,7 @@ import (
 
 const (
 	compressionPeers = "replicas,replicas-zstd,4+2,4+2-zstd,ceph,ceph-zstd"
-	compressionRows  = "converting,space,read,small-read,fsync,write"
+	compressionRows  = "converting,space,read,small-read,fsync,paired-fsync,write"
 )
 
 // hardDisk is the speed for small reads, whose time goes into the seek.
@@ -38,7 +38,7 @@ type compressionBench struct {
 // three replicas.
 func RunCompression() {
 	peers := flag.String("peers", compressionPeers, "columns, comma separated")
-	only := flag.String("only", "space,read,small-read,fsync,write", "rows, comma separated, of "+compressionRows)
+	only := flag.String("only", "space,read,small-read,fsync,paired-fsync,write", "rows, comma separated, of "+compressionRows)
 	mbs := rig.Count("mbs", 10, "MB/s of each disk")
 	streams := rig.Count("streams", 4, "large files, which are written and read at once")
 	size := rig.Count("mib", 24, "MiB of each large file")
@@ -61,6 +61,9 @@ func RunCompression() {
 		rig.Scope(func() {
 			b.start(w, peer)
 			b.measure()
+			if plain, compresses := strings.CutSuffix(peer, "-zstd"); compresses && b.convert != nil && b.wants("paired-fsync") {
+				b.pairedFsync(w, plain)
+			}
 		})
 	}
 	fmt.Print(t.String())
@@ -102,12 +105,7 @@ func (b *compressionBench) measure() {
 	if b.wants("fsync") {
 		b.storeHotFiles()
 		b.sys.settle()
-		time.Sleep(5 * time.Second) // until the OSDs have given back the processors that they took for that
-		cpu, disks := b.osdCPU(), b.disks.Counters()
 		b.fsync("4 KiB write and fsync")
-		writes := float64(b.writes + hotCount)
-		b.report("OSDs' CPU ms and disks' KiB for each", fmt.Sprintf("%.2f, %.1f", // these depend less on other load
-			(b.osdCPU()-cpu).Seconds()*1e3/writes, float64(b.disks.Counters().Bytes-disks.Bytes)/1024/writes))
 	}
 	if b.wants("write") {
 		cpu := b.osdCPU()
