@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -67,6 +68,13 @@ func kubeCmd() *cobra.Command {
 	cmd.AddCommand(kubeServerCmd(), kubeReadyCmd(),
 		&cobra.Command{Use: "probe ENDPOINT", Short: "Check that a CSI driver answers", Args: cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error { return csi.Probe(cmd.Context(), args[0]) }},
+		&cobra.Command{Use: "link TARGET NAME", Short: "Make a symbolic link, unless the name exists", Args: cobra.ExactArgs(2),
+			RunE: func(_ *cobra.Command, args []string) error {
+				if err := os.Symlink(args[0], args[1]); !errors.Is(err, os.ErrExist) { // a pod may start again
+					return err
+				}
+				return nil
+			}},
 		&cobra.Command{Use: "host-exec PROGRAM [ARG...]", Short: "Run a program outside this container",
 			Args: cobra.MinimumNArgs(1), DisableFlagParsing: true,
 			RunE: func(_ *cobra.Command, args []string) error { return host.Exec(args) }})

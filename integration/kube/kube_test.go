@@ -21,6 +21,7 @@ func TestKubernetes(t *testing.T) {
 		{"restarts", restarts},
 		{"upgrade of the servers", upgradeServers},
 		{"drain with a dead disk", drainWithDeadDisk},
+		{"encryption with a Secret", encryptServers},
 		{"space returns", deleteClaim},
 		{"a database from a snapshot and from a clone", restoreDatabase},
 		{"an adopted directory", adoptDirectory},

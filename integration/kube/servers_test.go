@@ -116,7 +116,7 @@ func drainWithDeadDisk(c cluster) {
 		var status struct{ PID json.Number }
 		command := "capstan daemon --conf node3/lib/capstan/capstan.conf " + path.Base(osd) + " status --json"
 		c.must(json.Unmarshal([]byte(c.sh(command)), &status))
-		c.sh("mv " + osd + "/store/block block")
+		c.sh("cd " + osd + "/store; mv block away")
 		c.sh(killInServer("node3", status.PID.String()))
 		c.awaitReady("node1", "node2")
 
@@ -126,7 +126,7 @@ func drainWithDeadDisk(c cluster) {
 		c.sh(drain + "node3")
 		c.awaitReady("node1", "node2")
 
-		c.sh("mv block " + osd + "/store/block; kubectl uncordon node3")
+		c.sh("(cd " + osd + "/store; mv away block); kubectl uncordon node3")
 		c.awaitHealthy()
 	})
 }

@@ -16,6 +16,16 @@ spec:
       tolerations: {{ toJson .Values.controller.tolerations }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532}
+      # The driver remembers the monitors beside its configuration, so that needs a writable directory.
+      # It is a link, because a mount with subPath would not follow the Secret to a new CA.
+      initContainers:
+        - name: link
+          {{- include "capstan.image" . | nindent 10 }}
+          args: [kube, link, /run/capstan-admin/capstan.conf, /etc/capstan/capstan.conf]
+          {{- include "capstan.unprivileged" . | nindent 10 }}
+          resources: {{ toJson .Values.controller.resources }}
+          volumeMounts:
+            - {name: conf, mountPath: /etc/capstan}
       containers:
         - name: driver
           {{- include "capstan.image" . | nindent 10 }}
@@ -31,9 +41,8 @@ spec:
           resources: {{ toJson .Values.controller.resources }}
           volumeMounts:
             - {name: socket, mountPath: /csi}
-            # A writable directory, where the driver remembers the monitors that it learns of.
             - {name: conf, mountPath: /etc/capstan}
-            - {name: admin, mountPath: /etc/capstan/capstan.conf, subPath: capstan.conf, readOnly: true}
+            - {name: admin, mountPath: /run/capstan-admin, readOnly: true}
         {{- $sidecars := list "provisioner" "attacher" "resizer" }}
         {{- if include "capstan.snapshots" . }}{{ $sidecars = append $sidecars "snapshotter" }}{{ end }}
         {{- range $sidecars }}
