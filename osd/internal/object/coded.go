@@ -61,14 +61,14 @@ func (c *Collection) Tried(name string, v wire.Version) bool {
 }
 
 // BlockMap returns that of an object, or nil if it has none.
-func (c *Collection) BlockMap(name string) (*blockmap.Map, error) { return mapOf(c.store, c.pg, name) }
+func (c *Collection) BlockMap(name string) (*blockmap.Map, error) { return c.mapIn(c.store, name) }
 
-func mapOf(s Store, pg wire.PGID, name string) (*blockmap.Map, error) {
-	b, ok := s.Xattr(pg, name, blockmap.Xattr)
+func (c *Collection) mapIn(s Store, name string) (*blockmap.Map, error) {
+	b, ok := s.Xattr(c.pg, name, blockmap.Xattr)
 	if !ok {
 		return nil, nil
 	}
-	m, err := blockmap.Decode(b)
+	m, err := c.maps.Decode(b)
 	if err != nil {
 		return nil, fmt.Errorf("object %q: %w", name, err)
 	}
@@ -76,7 +76,7 @@ func mapOf(s Store, pg wire.PGID, name string) (*blockmap.Map, error) {
 }
 
 func (v *View) blockMap(name string) (*blockmap.Map, bool) {
-	m, err := mapOf(v.Store, v.Objects.pg, name)
+	m, err := v.Objects.mapIn(v.Store, name)
 	if err != nil {
 		v.Err = err
 	}
