@@ -9,8 +9,16 @@ import (
 func TestAPowerLossKeepsFlushedWritesAndMayKeepOthers(t *testing.T) {
 	d := &Disks{contents: contents{}}
 	first, second := &file{disks: d, disk: 0}, &file{disks: d, disk: 1}
-	put := func(f *file, value byte) { f.Write(t.Context(), nil, []byte{value}, 0) }
-	flush := func(f *file) { f.Fsync(t.Context(), nil, 0) }
+	put := func(f *file, value byte) {
+		if _, errno := f.Write(t.Context(), nil, []byte{value}, 0); errno != 0 {
+			t.Fatal(errno)
+		}
+	}
+	flush := func(f *file) {
+		if errno := f.Fsync(t.Context(), nil, 0); errno != 0 {
+			t.Fatal(errno)
+		}
+	}
 	put(second, 1)
 	h := d.Record(func() {
 		put(second, 2)
