@@ -1,31 +1,22 @@
 package blockmap
 
-import (
-	"bytes"
-	"sync/atomic"
-)
+import "bytes"
 
-// Decoder remembers the last record that it has decoded, because one write consults the map of its
-// object several times. It is safe for concurrent use.
-type Decoder struct{ last atomic.Pointer[decoded] }
-
-type decoded struct {
+// Decoder remembers the last record that it has decoded, because one operation consults the map of its
+// object several times.
+type Decoder struct {
 	record []byte
-	m      Map
+	m      *Map
 }
 
-// Decode is like the function. The caller may set the map's fields, but not change what they point to.
+// Decode is like the function, but may return the same map again. Nobody may change that, or the record.
 func (d *Decoder) Decode(record []byte) (*Map, error) {
-	last := d.last.Load()
-	if last == nil || !bytes.Equal(last.record, record) {
-		record = bytes.Clone(record)
+	if d.m == nil || !bytes.Equal(d.record, record) {
 		m, err := Decode(record)
 		if err != nil {
 			return nil, err
 		}
-		last = &decoded{record, *m}
-		d.last.Store(last)
+		d.record, d.m = record, m
 	}
-	m := last.m
-	return &m, nil
+	return d.m, nil
 }

@@ -38,6 +38,7 @@ type View struct {
 	Err     error // of a piece that was used, or of a block map
 
 	pieces []Piece
+	maps   blockmap.Decoder
 }
 
 // View returns a view with the pieces that an operation has fetched so far.
@@ -61,14 +62,16 @@ func (c *Collection) Tried(name string, v wire.Version) bool {
 }
 
 // BlockMap returns that of an object, or nil if it has none.
-func (c *Collection) BlockMap(name string) (*blockmap.Map, error) { return c.mapIn(c.store, name) }
+func (c *Collection) BlockMap(name string) (*blockmap.Map, error) {
+	return mapOf(c.store, c.pg, name, &blockmap.Decoder{})
+}
 
-func (c *Collection) mapIn(s Store, name string) (*blockmap.Map, error) {
-	b, ok := s.Xattr(c.pg, name, blockmap.Xattr)
+func mapOf(s Store, pg wire.PGID, name string, d *blockmap.Decoder) (*blockmap.Map, error) {
+	b, ok := s.Xattr(pg, name, blockmap.Xattr)
 	if !ok {
 		return nil, nil
 	}
-	m, err := c.maps.Decode(b)
+	m, err := d.Decode(b)
 	if err != nil {
 		return nil, fmt.Errorf("object %q: %w", name, err)
 	}
@@ -76,7 +79,7 @@ func (c *Collection) mapIn(s Store, name string) (*blockmap.Map, error) {
 }
 
 func (v *View) blockMap(name string) (*blockmap.Map, bool) {
-	m, err := v.Objects.mapIn(v.Store, name)
+	m, err := mapOf(v.Store, v.Objects.pg, name, &v.maps)
 	if err != nil {
 		v.Err = err
 	}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
@@ -73,15 +72,13 @@ type Collection struct {
 	pg          wire.PGID
 	buffer      func(int) []byte
 	uncommitted iter.Seq[string]
-	maps        *blockmap.Decoder
 }
 
 // NewCollection returns the objects of pg. Buffer allocates the data of replies. Uncommitted
 // yields the objects that have uncommitted log entries, in any order.
 func NewCollection(e *env.Env, store Store, disk *sched.Lane, holds *Holds, pg wire.PGID,
 	buffer func(int) []byte, uncommitted iter.Seq[string]) *Collection {
-	return &Collection{env: e, rules: newRules(), store: store, disk: disk, holds: holds, pg: pg, buffer: buffer, uncommitted: uncommitted,
-		maps: &blockmap.Decoder{}}
+	return &Collection{env: e, rules: newRules(), store: store, disk: disk, holds: holds, pg: pg, buffer: buffer, uncommitted: uncommitted}
 }
 
 // Stat describes an object, and reports whether it exists.
