@@ -312,7 +312,8 @@ func TestRetiringDestroysKeys(t *testing.T) {
 	awaitSuccess(t, s.Node, "grep 'destroyed the key of the retired osd.4' log && rmdir var/disk")
 	wantKeys("after the disk's retirement", "osd.3")
 
-	c.Admin.Must("capstan osd rm 4 && capstan server retire node4")
+	awaitSuccess(t, c.Admin, "capstan osd rm 4") // it is refused until the PGs have reported their shards
+	c.Admin.Must("capstan server retire node4")
 	s.AwaitEnd(site.AnyProcess)
 	wantKeys("after the server's retirement")
 	c.AwaitHealthy()
