@@ -34,7 +34,6 @@ func (w *World) committed(pg wire.PGID, h *wire.LogEntry) {
 	if why, ok := w.fenced[versionKey{w.home(pg, h.Version), h.Version}]; ok {
 		w.fail("I6: pg %v: %v, tid %d of %v, is committed: %s", pg, h.Version, h.Tid, h.Client, why)
 	}
-	w.coded.committed(pg, h)
 	if w.watch[pg].Less(h.Version) {
 		w.watch[pg] = h.Version
 	}

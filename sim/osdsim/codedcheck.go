@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -288,4 +289,14 @@ func (p *codedPool) unsettled() string {
 		return fmt.Sprintf("the primaries' count of coded objects is off by %d", -int64(objects))
 	}
 	return ""
+}
+
+// committed passes on an entry that this OSD has committed. Each part of a split PG has the whole log, and
+// commits or cuts its uncommitted end by itself. Only the part that has the object decides about its map.
+func (n *node) committed(pg wire.PGID, h *wire.LogEntry) {
+	n.w.committed(pg, h)
+	now := n.w.mon.M.PGOf(wire.ObjectID{Pool: pg.Pool, Name: h.Object})
+	if pgNum := osd.DividedFor(n.store, pg); pgNum == 0 || clustermap.SplitFrom(now.Num, pgNum) == pg.Num {
+		n.w.coded.committed(pg, h)
+	}
 }

@@ -325,7 +325,7 @@ func (n *node) start() {
 	n.core = osd.New(osd.Config{ID: n.id, Instance: n.inst, LogKeep: 8 + w.rng.IntN(40), Faults: w.opt.Faults,
 		StrayNs: 12 * second, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
 		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes, DirectFromBytes: directBytes,
-		FrameBytes: frameBytes, Logged: w.logged, Committed: w.committed,
+		FrameBytes: frameBytes, Logged: w.logged, Committed: n.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
 			w.after(0, func() {
 				if n.life == life {
