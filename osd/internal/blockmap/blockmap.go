@@ -4,7 +4,6 @@
 package blockmap
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
@@ -90,14 +89,10 @@ func (m *Map) ShardBytes() uint64 { return m.Code().ShardBytes(m.StoredBytes()) 
 
 // Bytes is the space that the coded blocks would take in one replica.
 func (m *Map) Bytes() (n uint64) {
-	rest := m.Blocks
-	for ; len(rest) >= 8; rest = rest[8:] {
-		n += uint64(bits.OnesCount64(binary.LittleEndian.Uint64(rest)))
+	for _, b := range m.Blocks {
+		n += uint64(bits.OnesCount8(b)) * blockBytes
 	}
-	for _, b := range rest {
-		n += uint64(bits.OnesCount8(b))
-	}
-	return n * blockBytes
+	return n
 }
 
 // Names reports whether the map, which may be nil, needs the stored shard with this id.

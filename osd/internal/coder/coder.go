@@ -184,7 +184,8 @@ func (c *Coder) Changed(name string, before Before) {
 	}
 	after := c.stateOf(name)
 	if c.census.passed(name) {
-		c.tally.replace(before.state, after)
+		c.tally.add(before.state, -1)
+		c.tally.add(after, +1)
 	}
 	c.noteDropped(name, before.state.blocks, after.blocks)
 	c.updateDamage(name, after.blocks)

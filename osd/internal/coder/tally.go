@@ -29,25 +29,6 @@ type group struct {
 }
 
 func (t *tally) add(s objectState, sign int64) {
-	t.addSums(s, sign)
-	if s.blocks != nil {
-		t.addToGroup(s.blocks, sign)
-	}
-}
-
-// replace corrects the tally for a change of an object. Most changes leave its shards where they are.
-func (t *tally) replace(before, after objectState) {
-	was, is := before.blocks, after.blocks
-	if was != nil && is != nil && was.Code() == is.Code() && slices.Equal(was.Shards, is.Shards) {
-		t.addSums(before, -1)
-		t.addSums(after, +1)
-		return
-	}
-	t.add(before, -1)
-	t.add(after, +1)
-}
-
-func (t *tally) addSums(s objectState, sign int64) {
 	t.waiting += sign * int64(s.waiting)
 	if s.broken {
 		t.broken += sign
@@ -63,9 +44,6 @@ func (t *tally) addSums(s objectState, sign int64) {
 		t.compressedBytes += sign * int64(m.Bytes())
 		t.compressionSaving += sign * int64(s.saving)
 	}
-}
-
-func (t *tally) addToGroup(m *blockmap.Map, sign int64) {
 	shards := make([]blockmap.Shard, len(m.Shards))
 	for i, s := range m.Shards {
 		shards[i].Holder = s.Holder

@@ -38,7 +38,6 @@ type View struct {
 	Err     error // of a piece that was used, or of a block map
 
 	pieces []Piece
-	maps   blockmap.Decoder
 }
 
 // View returns a view with the pieces that an operation has fetched so far.
@@ -62,16 +61,14 @@ func (c *Collection) Tried(name string, v wire.Version) bool {
 }
 
 // BlockMap returns that of an object, or nil if it has none.
-func (c *Collection) BlockMap(name string) (*blockmap.Map, error) {
-	return mapOf(c.store, c.pg, name, &blockmap.Decoder{})
-}
+func (c *Collection) BlockMap(name string) (*blockmap.Map, error) { return mapOf(c.store, c.pg, name) }
 
-func mapOf(s Store, pg wire.PGID, name string, d *blockmap.Decoder) (*blockmap.Map, error) {
+func mapOf(s Store, pg wire.PGID, name string) (*blockmap.Map, error) {
 	b, ok := s.Xattr(pg, name, blockmap.Xattr)
 	if !ok {
 		return nil, nil
 	}
-	m, err := d.Decode(b)
+	m, err := blockmap.Decode(b)
 	if err != nil {
 		return nil, fmt.Errorf("object %q: %w", name, err)
 	}
@@ -79,7 +76,7 @@ func mapOf(s Store, pg wire.PGID, name string, d *blockmap.Decoder) (*blockmap.M
 }
 
 func (v *View) blockMap(name string) (*blockmap.Map, bool) {
-	m, err := mapOf(v.Store, v.Objects.pg, name, &v.maps)
+	m, err := mapOf(v.Store, v.Objects.pg, name)
 	if err != nil {
 		v.Err = err
 	}
