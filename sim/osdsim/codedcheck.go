@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
 )
