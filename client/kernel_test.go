@@ -123,6 +123,36 @@ func TestTheKernelHearsOfARenameLaterThanWe(t *testing.T) {
 	})
 }
 
+// The kernel sends the exchange of a name with itself only if it has two dentries for it (N10). Neither
+// may have a timeout afterwards.
+func TestANameIsExpiredBeforeItIsExchangedWithItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		k := parkedKernel{kernelOf{}, make(chan struct{})}
+		w.c.SetNotifier(k)
+		w.play(t, "dir d caps=pAsLsXsFs")
+		d := w.inos["d"]
+		w.play(t, "lookup l d a", "r2 lookup d/a")
+		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
+		if w.tells(d, "a") == 0 {
+			t.Fatal("the name has no timeout: the test shows nothing")
+		}
+		exchanged := make(chan error)
+		go func() { exchanged <- w.c.Rename(&Caller{}, d, "a", d, "a", wire.RenameExchange) }()
+		synctest.Wait()
+		select {
+		case k.goes <- struct{}{}:
+		default:
+			t.Error("the name is not expired")
+		}
+		synctest.Wait()
+		w.rank.link.recv.Messages([]wire.Message{&wire.Reply{Tid: w.rank.take(wire.OpRename).Tid}})
+		if err := <-exchanged; err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 // What comes right behind the last part of a listing comes before its caller goes on: a change of our own,
 // or Fs that goes and comes back. The listing is not complete then. It counted as complete, and for as long
 // as Fs was held, names that others had made in between did not exist here.

@@ -154,6 +154,11 @@ func (s *script) Create(_ <-chan struct{}, in *raw.CreateIn, name string, out *r
 
 func (s *script) Rename(<-chan struct{}, *raw.RenameIn, string, string) raw.Status { return raw.OK }
 
+func (s *script) Unlink(_ <-chan struct{}, h *raw.InHeader, name string) raw.Status {
+	s.remove(h.NodeId, name)
+	return raw.OK
+}
+
 func (s *script) GetAttr(_ <-chan struct{}, in *raw.GetAttrIn, out *raw.AttrOut) raw.Status {
 	s.mu.Lock()
 	size := s.size
@@ -331,6 +336,34 @@ func TestFactN5RenameCarries(t *testing.T) {
 	must(t, os.Rename(s.path("d/a"), s.path("d/b")))
 	expect(t, "LOOKUPs of the new name", s.lookups("d/b", "b"), 0)
 	expect(t, "LOOKUPs of the old name", s.lookups("d/a", "a"), 1)
+}
+
+// N10: the exchange of a name with itself leaves two dentries if its second LOOKUP finds another inode.
+func TestFactN10SelfExchangeDoublesAName(t *testing.T) {
+	s := runScript(t, false)
+	s.add(1, "a", false)
+	setTimeout := func(ttl time.Duration) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.ttl = ttl
+	}
+	setTimeout(0)
+	arrived, release := s.hold("a")
+	defer release()
+	exchanged := make(chan error)
+	go func() {
+		exchanged <- unix.Renameat2(unix.AT_FDCWD, s.path("a"), unix.AT_FDCWD, s.path("a"), unix.RENAME_EXCHANGE)
+	}()
+	<-arrived
+	second := s.add(1, "a", false)
+	setTimeout(time.Hour)
+	release()
+	must(t, <-exchanged)
+
+	must(t, unix.Unlink(s.path("a")))
+	var st unix.Stat_t
+	must(t, unix.Lstat(s.path("a"), &st))
+	expect(t, "the inode of the deleted name", st.Ino, second)
 }
 
 // N6: a row of READDIRPLUS is a name with a timeout like any other.

@@ -59,11 +59,11 @@ func (n *Namespace) changed(dir *inode.Inode) {
 
 // prepareRename ends the timeout of a name that is about to move to another rank. The kernel would carry
 // it to the new name (N5), for which that rank gives no lease. If both names seem to be on one rank, the
-// request is made conditional on that instead.
+// request is made conditional on that instead. A name that moves to itself loses its timeout too (N10).
 func (n *Namespace) prepareRename(o *op.Op, from, to *inode.Inode, r *wire.Request) {
 	switch {
 	case !from.Dir.Timeouts.Tracks(r.Name):
-	case from.At != to.At || to.HasParts():
+	case from.At != to.At || to.HasParts(), from == to && r.Name == r.NewName:
 		n.Kernel.Expire(o, from, timeouts.Only(r.Name))
 	default:
 		r.Expect = cmp.Or(r.Expect, &wire.Expect{})
