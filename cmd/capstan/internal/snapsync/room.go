@@ -102,17 +102,17 @@ func (d *demand) check(source, live *node) error {
 	if err := unix.Fstatfs(live.FD, &fs); err != nil {
 		return nofollow.Wrap("statfs", err)
 	}
-	const tightShare = 10
 	switch free := int64(fs.Bavail) * fs.Frsize; {
 	case d.written > free && !limitsBytes: // else statfs may show that limit
 		return fmt.Errorf("%w: it writes %s, and %s are free", errNoRoom, report.Size(uint64(d.written)), report.Size(uint64(free)))
-	case d.written > 0 && free-d.written < int64(fs.Blocks)*fs.Frsize/tightShare && !limitsBytes && refusesWrites(live):
+	case d.written > 0 && !limitsBytes && refusesWrites(live):
 		return fmt.Errorf("%w: an OSD is full", errNoRoom)
 	}
 	return nil
 }
 
-// refusesWrites tries some objects of a file without a name, because statfs lags behind the OSDs.
+// refusesWrites tries some objects of a file without a name. statfs cannot tell: it lags behind the OSDs,
+// and may show much free space while one of them is full.
 func refusesWrites(dir *node) bool {
 	const objects, objectBytes, probeBytes = 16, 4 << 20, 64 << 10
 	f, err := nofollow.OpenAt(dir.FD, ".", unix.O_TMPFILE|unix.O_WRONLY, 0o600)
