@@ -64,9 +64,21 @@ func (t *turn) calls(steps ...differ.Step) error {
 	case end == inDoubt, t.mount == t.harm.Victim && (end == failed || !synced):
 		return t.resolveDoubt(before, names)
 	case end == failed:
+		if last.Op == "pwrite" && !t.mount.IsCurrent() { // a mount of 0.3.0 keeps the pages of a failed write
+			if err := t.dropPages(steps[0].Path); err != nil {
+				return err
+			}
+		}
 		return t.checkUnchanged(last, nearQuota.when(mayExceedQuota(before, names, last.Off+last.Len)))
 	}
 	return nil
+}
+
+// dropPages removes a file from the page cache of the turn's mount.
+func (t *turn) dropPages(name string) error {
+	open := differ.Step{Op: "open", FD: fd, Path: t.inHome(name), Flags: unix.O_RDONLY}
+	_, err := t.as(0, t.mount).succeed(open, onFile("drop-cache"), onFile("close"))
+	return err
 }
 
 func (t *turn) call(s differ.Step, names []string) (outcome, error) {
