@@ -122,6 +122,7 @@ func TestWhyNamesTheOwner(t *testing.T) {
 	}
 	says(t, c, []string{fmt.Sprintf("process %d:", stopped)}, "why", req)
 	says(t, c, []string{fmt.Sprintf("process %d:", stopped)}, "why", "/f")
+	refuses(t, c, []string{"this host has no process 99999999"}, "why", "99999999")
 	type link struct {
 		At         string
 		DeadlineMs int64 `json:"deadline_ms"`

@@ -67,6 +67,9 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 		if err == nil {
 			err = s.whyInode(ctx, out, ino)
 		}
+		if err != nil && perr == nil {
+			err = fmt.Errorf("this host has no process %d, and as an inode: %w", pid, err)
+		}
 		if err != nil && s.monErr == nil && s.unavailableRanks() == nil {
 			return nil, err
 		}
