@@ -3,6 +3,7 @@ package integration
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -128,11 +129,16 @@ func (sh *guideShell) play(page doctest.Page, step doctest.Step) {
 		sh.home = ""
 		return
 	}
+	var first string
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
 		output, failed := sh.run(step.Command)
+		first = cmp.Or(first, output)
 		err := step.Check(output, failed)
 		if err != nil && guideRepeatable.MatchString(step.Command) && time.Now().Before(deadline) {
 			continue
+		}
+		if err != nil && first != output {
+			err = fmt.Errorf("%w\nthe first attempt printed:\n%s", err, first)
 		}
 		sh.t.Logf("%s:%d\n$ %s\n%s", page.Path, step.Line, step.Command, output)
 		sh.must(err)
