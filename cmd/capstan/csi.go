@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -68,12 +67,12 @@ func kubeCmd() *cobra.Command {
 	cmd.AddCommand(kubeServerCmd(), kubeReadyCmd(),
 		&cobra.Command{Use: "probe ENDPOINT", Short: "Check that a CSI driver answers", Args: cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error { return csi.Probe(cmd.Context(), args[0]) }},
-		&cobra.Command{Use: "link TARGET NAME", Short: "Make a symbolic link, unless the name exists", Args: cobra.ExactArgs(2),
+		&cobra.Command{Use: "link TARGET NAME", Short: "Make a symbolic link, unless it exists", Args: cobra.ExactArgs(2),
 			RunE: func(_ *cobra.Command, args []string) error {
-				if err := os.Symlink(args[0], args[1]); !errors.Is(err, os.ErrExist) { // a pod may start again
-					return err
+				if target, err := os.Readlink(args[1]); err == nil && target == args[0] { // a pod may start again
+					return nil
 				}
-				return nil
+				return os.Symlink(args[0], args[1])
 			}},
 		&cobra.Command{Use: "host-exec PROGRAM [ARG...]", Short: "Run a program outside this container",
 			Args: cobra.MinimumNArgs(1), DisableFlagParsing: true,
