@@ -111,20 +111,26 @@ func (d *demand) check(source, live *node) error {
 	return nil
 }
 
-// refusesWrites tries some objects of a file without a name. statfs cannot tell: it lags behind the OSDs,
-// and may show much free space while one of them is full.
+// refusesWrites tries to write some objects. statfs cannot tell: it lags behind the OSDs, and may show much
+// free space while one of them is full. Each is in a small file of its own, which takes little of a quota.
 func refusesWrites(dir *node) bool {
-	const objects, objectBytes, probeBytes = 16, 4 << 20, 64 << 10
+	const objects, probeBytes = 16, 64 << 10
+	data := make([]byte, probeBytes)
+	for range objects {
+		if err := writeNameless(dir, data); err != nil {
+			return errors.Is(err, unix.ENOSPC)
+		}
+	}
+	return false
+}
+
+func writeNameless(dir *node, data []byte) error {
 	f, err := nofollow.OpenAt(dir.FD, ".", unix.O_TMPFILE|unix.O_WRONLY, 0o600)
 	if err != nil {
-		return errors.Is(err, unix.ENOSPC)
+		return err
 	}
 	defer f.Close()
-	data := make([]byte, probeBytes)
-	for i := int64(0); i < objects && err == nil; i++ {
-		err = f.WriteAt(data, i*objectBytes)
-	}
-	return errors.Is(err, unix.ENOSPC)
+	return f.WriteAt(data, 0)
 }
 
 // ancestors yields a directory and those above it in its mount, as far as the caller may search them.
