@@ -105,32 +105,29 @@ func (d *demand) check(source, live *node) error {
 	switch free := int64(fs.Bavail) * fs.Frsize; {
 	case d.written > free && !limitsBytes: // else statfs may show that limit
 		return fmt.Errorf("%w: it writes %s, and %s are free", errNoRoom, report.Size(uint64(d.written)), report.Size(uint64(free)))
-	case d.written > 0 && !limitsBytes && refusesWrites(live):
+	case d.written > 0 && !limitsBytes && refusesWrites(live, d.written):
 		return fmt.Errorf("%w: an OSD is full", errNoRoom)
 	}
 	return nil
 }
 
-// refusesWrites tries to write some objects. statfs cannot tell: it lags behind the OSDs, and may show much
-// free space while one of them is full. Each is in a small file of its own, which takes little of a quota.
-func refusesWrites(dir *node) bool {
-	const objects, probeBytes = 16, 64 << 10
-	data := make([]byte, probeBytes)
-	for range objects {
-		if err := writeNameless(dir, data); err != nil {
+// refusesWrites writes up to 4 MiB of what is wanted to files without a name. statfs cannot tell: it lags behind
+// the OSDs, and may show much free space while one of them is full. Several files reach several OSDs, and
+// all stay open, so that they need their room at the same time.
+func refusesWrites(dir *node, wanted int64) bool {
+	const files, leastBytes, mostBytes = 16, 64 << 10, 256 << 10
+	data := make([]byte, min(max(wanted/files, leastBytes), mostBytes))
+	for range files {
+		f, err := nofollow.OpenAt(dir.FD, ".", unix.O_TMPFILE|unix.O_WRONLY, 0o600)
+		if err != nil {
+			return errors.Is(err, unix.ENOSPC)
+		}
+		defer f.Close()
+		if err := f.WriteAt(data, 0); err != nil {
 			return errors.Is(err, unix.ENOSPC)
 		}
 	}
 	return false
-}
-
-func writeNameless(dir *node, data []byte) error {
-	f, err := nofollow.OpenAt(dir.FD, ".", unix.O_TMPFILE|unix.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.WriteAt(data, 0)
 }
 
 // ancestors yields a directory and those above it in its mount, as far as the caller may search them.
