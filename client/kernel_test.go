@@ -98,20 +98,26 @@ type parkedKernel struct {
 
 func (k parkedKernel) Name(wire.Ino, string) { <-k.goes }
 
+// trustedName returns a mount whose kernel trusts the name a in a directory.
+func trustedName(t *testing.T) (*world, parkedKernel, wire.Ino) {
+	w := newWorld(t)
+	k := parkedKernel{kernelOf{}, make(chan struct{})}
+	w.c.SetNotifier(k)
+	w.play(t, "dir d caps=pAsLsXsFs")
+	d := w.inos["d"]
+	w.play(t, "lookup l d a", "r2 lookup d/a")
+	w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
+	if w.tells(d, "a") == 0 {
+		t.Fatal("the name has no timeout: the test shows nothing")
+	}
+	return w, k, d
+}
+
 // The rank may ask for the old name of a rename right behind the answer, for another host that makes it
 // anew. The kernel, which has not heard the answer yet, still shows what was there.
 func TestTheKernelHearsOfARenameLaterThanWe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		k := parkedKernel{kernelOf{}, make(chan struct{})}
-		w.c.SetNotifier(k)
-		w.play(t, "dir d caps=pAsLsXsFs")
-		d := w.inos["d"]
-		w.play(t, "lookup l d a", "r2 lookup d/a")
-		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
-		if w.tells(d, "a") == 0 {
-			t.Fatal("the kernel is not told of a: the test shows nothing")
-		}
+		w, k, d := trustedName(t)
 		go w.c.Rename(&Caller{}, d, "a", d, "b", 0)
 		synctest.Wait()
 		w.rank.link.recv.Messages([]wire.Message{&wire.Reply{Tid: w.rank.take(wire.OpRename).Tid}, &wire.LeaseRevoke{Dir: d, Name: "a", Seq: 1}})
@@ -127,16 +133,7 @@ func TestTheKernelHearsOfARenameLaterThanWe(t *testing.T) {
 // may have a timeout afterwards.
 func TestANameIsExpiredBeforeItIsExchangedWithItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		k := parkedKernel{kernelOf{}, make(chan struct{})}
-		w.c.SetNotifier(k)
-		w.play(t, "dir d caps=pAsLsXsFs")
-		d := w.inos["d"]
-		w.play(t, "lookup l d a", "r2 lookup d/a")
-		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
-		if w.tells(d, "a") == 0 {
-			t.Fatal("the name has no timeout: the test shows nothing")
-		}
+		w, k, d := trustedName(t)
 		exchanged := make(chan error)
 		go func() { exchanged <- w.c.Rename(&Caller{}, d, "a", d, "a", wire.RenameExchange) }()
 		synctest.Wait()
