@@ -258,6 +258,28 @@ func TestReleasedVersionsCannotDamageSnapshots(t *testing.T) {
 	sh(t, m, "seq 5000 | cmp t/.snap/s/f")
 }
 
+func TestCopiesFailIfAnOldMountHidesQuotas(t *testing.T) {
+	const settings = "ceph.*.layout,ceph.quota.*"
+	c := snapCluster(t, harness.Args("--osds", "1"))
+	m := c.Mount()
+	sh(t, m, "mkdir -p t/d; echo old >t/d/f; setfattr -n ceph.quota.max_files -v 9 t/d; mkdir t/.snap/s; rm -r t/d")
+	c.UseBinary(harness.BinaryOf(t, "0.3.0"))
+	old := c.Mount()
+	c.UseBinary(harness.Binary(t))
+	for _, command := range []struct {
+		args   []string
+		result string
+	}{
+		{[]string{"copy", old + "/t/.snap/s", old + "/copy"}, "copy"},
+		{[]string{"snap", "restore", old + "/t/.snap/s"}, "t"},
+		{[]string{"mirror", old + "/t", old + "/mirror"}, "mirror"},
+	} {
+		refuses(t, c, []string{"quotas, layouts and schedules are left out", settings}, command.args...)
+		sh(t, m, `grep -x old "$1/d/f"; echo new >"$1/d/f"`, command.result)
+		c.Must(append(command.args, "--skip-xattr", settings)...)
+	}
+}
+
 func TestFullClusterDeletesSnapshots(t *testing.T) {
 	c := snapCluster(t, harness.Args("--osds", "1", "--osd-size", "128MiB"))
 	m := c.Mount()

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/snapsync"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
@@ -47,8 +47,12 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 			return out.show(m.Status())
 		case *every == 0:
 			status, err := m.Round(cmd.Context())
-			if err == nil && status.OwnersNotKept+status.LinksNotKept > 0 {
+			switch {
+			case err != nil:
+			case status.OwnersNotKept+status.LinksNotKept > 0:
 				err = errors.New("the target lacks some owners or hard links")
+			case status.SettingsHidden:
+				err = errors.New("the target may lack quotas, layouts or schedules")
 			}
 			return out.show(status, err)
 		}
@@ -129,7 +133,7 @@ func describeLosses(b *strings.Builder, prefix string, s snapsync.Status) {
 		printable.Writef(b, "%sto list them, compare %s with that snapshot\n", prefix, s.UndoneBase)
 	}
 	if s.SettingsHidden {
-		printable.Writef(b, "%s%v\n", prefix, extras.ErrNotShown)
+		printable.Writef(b, "%s%v\n", prefix, treecopy.ErrSettingsLeftOut)
 	}
 	if s.OwnersNotKept > 0 {
 		printable.Writef(b, "%sthe owners of %d entries were not kept, which needs root\n", prefix, s.OwnersNotKept)

@@ -168,9 +168,6 @@ func describeRestore(b *strings.Builder, r snapsync.Restored) {
 	if r.KeptQuota {
 		b.WriteString("the directory keeps its present quota, which is not the one in the snapshot\n")
 	}
-	if r.SettingsHidden {
-		printable.Writef(b, "%v\n", extras.ErrNotShown)
-	}
 	if r.Promoted {
 		b.WriteString("it is now a live tree, to which its mirror refuses to write\n")
 	}

@@ -95,7 +95,7 @@ func restore(t *turn) error {
 		t.restoringFromRoot.Lock()
 		defer t.restoringFromRoot.Unlock()
 	}
-	output, ok, err := t.capstan("snap restore %s", t.abs(s.dir, dir))
+	output, ok, err := t.capstan("snap restore %s%s", t.abs(s.dir, dir), t.skipHidden())
 	switch {
 	case err != nil:
 		return err
@@ -109,6 +109,14 @@ func restore(t *turn) error {
 		return err
 	}
 	return errors.Join(t.checkCopy(dir, want), t.dropFormerState(output))
+}
+
+// skipHidden is the flag with which a copy succeeds although an older mount hides quotas and layouts.
+func (t *turn) skipHidden() string {
+	if t.mount.IsCurrent() {
+		return ""
+	}
+	return " --skip-xattr 'ceph.*.layout,ceph.quota.*'"
 }
 
 func hasQuota(e filetree.Entry) bool { return e.Quota != "" }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -94,7 +95,7 @@ func (r *round) carrySchedules(next Snapshot) {
 		return
 	}
 	if !r.source.isCurrent() || !r.target.isCurrent() {
-		r.status.SettingsHidden = true
+		r.status.SettingsHidden = !treecopy.SkipsSettings(r.SkipXattrs)
 		return
 	}
 	for path, old := range have {

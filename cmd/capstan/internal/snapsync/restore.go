@@ -61,6 +61,8 @@ func (c Copier) Restore(ctx context.Context, path string, o RestoreOptions) (Res
 		err = fmt.Errorf("the owners of %d entries were not restored: run it again as root", r.OwnersNotKept)
 	case r.LinksNotKept > 0:
 		err = fmt.Errorf("%d hard links became copies because of a quota: lift it, and run it again", r.LinksNotKept)
+	case r.SettingsHidden:
+		err = fmt.Errorf("the files are restored, but %w", treecopy.ErrSettingsLeftOut)
 	}
 	if err != nil && r.Discarded > 0 {
 		err = fmt.Errorf("%w; %d newer files were deleted or cut to make room", err, r.Discarded)
@@ -119,7 +121,7 @@ func (x *restoration) run() error {
 	if err != nil {
 		return err
 	}
-	x.result.KeptQuota = !x.result.SettingsHidden && p.changes > 0 && !sameQuota(x.source, x.live)
+	x.result.KeptQuota = !treecopy.SkipsSettings(x.SkipXattrs) && p.changes > 0 && !sameQuota(x.source, x.live)
 	if name := mirrorname.Parse(x.at.name); name.Kind == mirrorname.Received && len(x.at.below) == 0 {
 		x.result.Promoted = true
 		_, err = x.goLive(x.at.liveDir, name)

@@ -183,8 +183,10 @@ func (r *run) excludes(d *dir, name string, isDir bool) bool {
 	return r.exclusions.Has(name, isDir, d.path)
 }
 
-func (r *run) skips(xattr string) bool {
-	for _, pattern := range r.SkipXattrs {
+func (r *run) skips(xattr string) bool { return matchesAny(r.SkipXattrs, xattr) }
+
+func matchesAny(patterns []string, xattr string) bool {
+	for _, pattern := range patterns {
 		if match, _ := path.Match(pattern, xattr); match { // Run has checked the patterns
 			return true
 		}

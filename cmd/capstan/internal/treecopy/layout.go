@@ -2,6 +2,7 @@ package treecopy
 
 import (
 	"errors"
+	"fmt"
 
 	"golang.org/x/sys/unix"
 
@@ -25,8 +26,23 @@ func (r *run) findVirtualXattrs(d *dir) {
 	}
 	if d.virtual && r.hidesSettings(d.src) {
 		d.virtual = false
-		r.settingsHidden.Store(true)
+		r.settingsHidden.Store(!SkipsSettings(r.SkipXattrs))
 	}
+}
+
+// ErrSettingsLeftOut ends a command whose totals have SettingsHidden. All else is copied.
+var ErrSettingsLeftOut = fmt.Errorf("%w; to do without them, add --skip-xattr 'ceph.*.layout,ceph.quota.*'",
+	extras.ErrNotShown)
+
+// SkipsSettings reports whether the patterns leave out all layouts and quotas.
+func SkipsSettings(patterns []string) bool {
+	for _, xattr := range []string{wire.DirLayoutXattr, wire.FileLayoutXattr, wire.QuotaBytesXattr,
+		wire.QuotaFilesXattr, wire.QuotaAccountingXattr} {
+		if !matchesAny(patterns, xattr) {
+			return false
+		}
+	}
+	return true
 }
 
 // hidesSettings reports whether a directory is in a snapshot that an older mount or rank serves.

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
@@ -90,7 +89,7 @@ func (p Printer) Run(ctx context.Context, c *Copy) error {
 			}
 		case err := <-done:
 			if c.Totals().SettingsHidden {
-				p.Progress(extras.ErrNotShown)
+				err = errors.Join(err, ErrSettingsLeftOut)
 			}
 			return errors.Join(err, outErr, p.summarize(Summary{c.Totals(), err == nil, p.DryRun, time.Since(start).Seconds()}))
 		}
