@@ -199,10 +199,12 @@ func playRanks(t *testing.T, seed int64) (pins, filled, deaths, together int) {
 		}
 	}
 	rk.crash = nil
-	for _, p := range places { // a directory that is away from its pin migrates when it is next read
-		us[0].must(&wire.Request{Op: wire.OpGetattr, Ino: p.ino})
+	for range 2 { // the first round of moves may take others away from their pins
+		for _, p := range places { // a directory that is away from its pin migrates when it is next read
+			us[0].must(&wire.Request{Op: wire.OpGetattr, Ino: p.ino})
+		}
+		rk.rest()
 	}
-	rk.rest()
 	files := map[wire.Ino]uint32{}
 	for _, p := range places {
 		rk.oneOwner(us[0], p.ino)

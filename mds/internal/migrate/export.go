@@ -43,6 +43,7 @@ type export struct {
 	phase   Phase
 	timer   timer.Timer
 	bounds  []*cache.Dentry // of nested subtrees
+	inner   *export         // in the subtree, which has to end before the freeze
 	trimDue bool            // at the end of the step
 	trimTo  journal.Pos
 

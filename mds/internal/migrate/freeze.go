@@ -14,12 +14,15 @@ import (
 func (x *export) freeze() errno.Code {
 	inodes, e := x.walk()
 	x.Env.Work(len(inodes))
-	visible, nested := 0, false
+	visible := 0
+	x.inner = nil
 	for _, in := range inodes {
 		if !in.IsFrag() { // a directory may have very many empty ones
 			visible++
 		}
-		nested = nested || in != x.Root && x.exports[in.Ino()] != nil
+		if other := x.exports[in.Ino()]; other != nil && other != x {
+			x.inner = other
+		}
 	}
 	switch acknowledged := x.Subtrees.Acknowledged(x.bounds); {
 	case e == uncached || visible > 2*x.limit():
@@ -28,7 +31,9 @@ func (x *export) freeze() errno.Code {
 		return e
 	case !acknowledged && x.Env.Now < x.deadline():
 		return x.q.Park("the ranks of nested subtrees have not acknowledged them")
-	case !acknowledged || nested:
+	case x.inner != nil && x.Env.Now < x.deadline():
+		return x.q.Park("a directory inside it is being handed to another rank")
+	case !acknowledged || x.inner != nil:
 		return errno.EBUSY
 	}
 	x.phase, x.attempt, x.busy, x.fragOf = Draining, x.Env.NewID(), inodes, x.FragOf()
@@ -55,6 +60,11 @@ func (x *export) freeze() errno.Code {
 		}
 	}
 	return errno.OK
+}
+
+// nestedSettled reports whether the subtrees inside have stopped moving, as far as freeze knows them.
+func (x *export) nestedSettled() bool {
+	return x.Subtrees.Acknowledged(x.bounds) && (x.inner == nil || x.exports[x.inner.Root.Ino()] != x.inner)
 }
 
 // countFrozenFrag withholds the caps that cover all entries of a directory while a fragment moves.

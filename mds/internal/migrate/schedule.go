@@ -58,7 +58,7 @@ func (x *export) canAdvance() bool {
 	case Recalling:
 		return x.Env.Now >= x.deadline() || x.recallIdle()
 	case Flushing:
-		return x.trimDue || x.Env.Now >= x.deadline() || x.trimmed() && x.Subtrees.Acknowledged(x.bounds)
+		return x.trimDue || x.Env.Now >= x.deadline() || x.trimmed() && x.nestedSettled()
 	case Draining:
 		return x.drained()
 	case Trimming:
