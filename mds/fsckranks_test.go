@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -124,6 +125,10 @@ func TestRanksGoOnAfterARepair(t *testing.T) {
 			u.pin(third, 2)
 			u.must(&wire.Request{Op: wire.OpLink, Ino: root, Name: "twin", Other: c.a})
 			rk.rest()
+			for _, w := range rk.w { // or the subtree roots would report again, and fsck leave their sums to that
+				w.step(Event{Kind: Stop})
+				w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
+			}
 			rk.die()
 			rk.mend()
 			sound := rk.image()

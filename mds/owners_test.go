@@ -38,3 +38,74 @@ func TestManyOwnersSurviveCrashes(t *testing.T) {
 		}
 	}
 }
+
+// newAccountingWorld has the empty directories d0 and d1 with ranks 0 and 1. Nothing changes in them,
+// so accounting alone decides their sums.
+func newAccountingWorld(t *testing.T) *pactWorld {
+	w := newPactWorld(t, 1, 2)
+	for _, rank := range w.rk.w {
+		for _, s := range rank.r.sessions.All() {
+			s.Features |= wire.ClientOwners
+		}
+	}
+	w.rk.rest()
+	return w
+}
+
+func (w *pactWorld) setAccounting(value string) {
+	w.rk.t.Helper()
+	w.must(&wire.Request{Op: wire.OpSetxattr, Ino: root, Xname: wire.QuotaAccountingXattr, Xval: []byte(value)})
+}
+
+// longLagMillis keeps a rank from reporting while a test turns accounting off.
+const longLagMillis = 6000
+
+// runFor lets time pass even while a message is held back.
+func (w *pactWorld) runFor(millis int) {
+	for range millis {
+		w.rk.progress()
+		w.rk.w[0].tick(1e6)
+	}
+}
+
+// countsOwnersOf reports whether rank 0 counts any owner for an entry of the root that rank 1 has.
+func (w *pactWorld) countsOwnersOf(name string) bool {
+	return w.rk.w[0].r.cache.Inode(root).Dir().Lookup(name).ForeignRstat().Owners != ""
+}
+
+func TestImportedRootReportsSumsThatHaveReturnedToZero(t *testing.T) {
+	w := newAccountingWorld(t)
+	w.setAccounting("1")
+	w.rk.rest()
+	w.rk.w[1].r.cfg.NestLagNs = longLagMillis * 1e6
+	if reply := w.u.pin(w.d[0], 1); reply.Errno != 0 {
+		t.Fatalf("pin: errno %d", reply.Errno)
+	}
+	if !w.countsOwnersOf("d0") {
+		t.Fatal("the owner of d0 was never counted")
+	}
+	w.setAccounting("0")
+	w.runFor(2 * longLagMillis)
+	if w.countsOwnersOf("d0") {
+		t.Error("the owner of d0 is still counted")
+	}
+}
+
+func TestRootReportsAgainAfterALostAcknowledgement(t *testing.T) {
+	w := newAccountingWorld(t)
+	arrive := w.undelivered("wire.SumsTaken at mds.1")
+	w.setAccounting("1")
+	w.runFor(2000)
+	if !w.countsOwnersOf("d1") {
+		t.Fatal("the owner of d1 was never counted")
+	}
+	w.rk.w[1].crash()
+	w.rk.w[1].cfg.NestLagNs = longLagMillis * 1e6
+	arrive()
+	w.rk.rest()
+	w.setAccounting("0")
+	w.runFor(2 * longLagMillis)
+	if w.countsOwnersOf("d1") {
+		t.Error("the owner of d1 is still counted")
+	}
+}

@@ -193,6 +193,7 @@ func (m *Migrator) install(row *subtree.Row, into *cache.Dir, name string) {
 		m.Host.HoldPurges()
 	}
 	m.Subtrees.Journal(&ent.Update, next)
+	m.Stats.ReportAnew(row.Ino)
 	pos := m.submitWithBounds(ent, bounds)
 	m.acknowledge(row.Rank, row.Ino, row.Attempt, func() journal.Pos { return pos })
 	m.Cache.Touch(in)

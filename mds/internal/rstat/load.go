@@ -40,10 +40,14 @@ func (s *Tracker) Recover() {
 	suspect := map[wire.Ino]bool{}
 	for _, l := range s.loads {
 		suspect[l.ino] = true
+		s.ReportAnew(l.ino)
 	}
 	for _, in := range s.d.Cache.Recovering() {
+		if hasHeader(in) {
+			s.ReportAnew(in.Ino())
+		}
 		if in.IsStray() || !in.IsDir() || hasHeader(in) {
-			suspect[in.Ino()] = stale(in) || in.IsStub() && hasHeader(in) && in.Dir().FragOf() == nil
+			suspect[in.Ino()] = s.stale(in) || in.IsStub() && hasHeader(in) && in.Dir().FragOf() == nil
 		}
 	}
 	maps.DeleteFunc(suspect, func(ino wire.Ino, is bool) bool { return !is || ino < wire.FirstFreeIno })

@@ -214,7 +214,7 @@ func (b *batch) dir(in *cache.Inode, depth int) {
 		target = row.Parent
 	}
 	switch {
-	case !stale(in):
+	case !b.stale(in):
 	case !b.forced && !b.locks.TryWrite(target):
 		b.d.Env.Timers.Stop(&b.due) // try again after the lag
 		b.MarkDirty(in)
@@ -239,7 +239,7 @@ func (b *batch) dir(in *cache.Inode, depth int) {
 
 // file charges a hard-linked file to its first link.
 func (b *batch) file(in *cache.Inode) {
-	if !stale(in) || len(in.Rec.Backs) == 0 {
+	if !b.stale(in) || len(in.Rec.Backs) == 0 {
 		return
 	}
 	b.queueEdit(in)

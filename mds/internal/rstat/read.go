@@ -247,7 +247,7 @@ func reportRoots(to wire.Rank, roots []wire.Ino) step {
 			switch {
 			case !row.Is(record.Imported) || row.Rank != to: // the other rank will see its own row change
 				return true
-			case sent[ino] != nil && sent[ino] != r, !hasHeader(in), r == nil && !stale(in):
+			case sent[ino] != nil && sent[ino] != r, !hasHeader(in), r == nil && !s.stale(in):
 				return true
 			case r == nil || dirStat(r.dir) == in.Dir().Outward():
 				s.reportDir(in)

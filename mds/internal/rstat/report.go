@@ -35,7 +35,19 @@ func (s *Tracker) send(ino wire.Ino, r *report) {
 }
 
 // Forget drops the report of an inode that is exported or removed.
-func (s *Tracker) Forget(ino wire.Ino) { delete(s.reports, ino) }
+func (s *Tracker) Forget(ino wire.Ino) {
+	delete(s.reports, ino)
+	delete(s.unconfirmed, ino)
+}
+
+// ReportAnew makes the next propagation of a subtree root send its sums even if they equal those that
+// its inode records. After an import or a lost acknowledgement the dentry may count others, and sums
+// can return to an earlier value: accounting is turned off again, or a snapshot is removed.
+func (s *Tracker) ReportAnew(ino wire.Ino) {
+	if row := s.d.Subtrees.Get(ino); row.Is(record.Imported) && !s.d.Subtrees.Apart(row) {
+		s.unconfirmed[ino] = true
+	}
+}
 
 // Rejoined is called before the row of a subtree root is removed. The caller marks it dirty again.
 func (s *Tracker) Rejoined(in *cache.Inode) {
@@ -43,6 +55,7 @@ func (s *Tracker) Rejoined(in *cache.Inode) {
 		in.RstatDirty = false
 		s.Forget(in.Ino())
 	}
+	delete(s.unconfirmed, in.Ino())
 }
 
 // Redirect repeats a subtree's report to the rank that has taken over its dentry.
@@ -142,6 +155,7 @@ func (s *Tracker) reportDir(in *cache.Inode) {
 	case s.reports[row.Ino] == nil && !s.d.Subtrees.Apart(row):
 		m := &wire.Sums{Ino: row.Ino, Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime,
 			Change: h.RChange, XattrBytes: h.RXattrBytes, Links: h.RLinks, Owners: string(h.Owners)}
+		delete(s.unconfirmed, row.Ino)
 		s.send(row.Ino, &report{to: row.Rank, dir: m})
 	}
 }

@@ -61,8 +61,11 @@ type Tracker struct {
 	loadSeq uint64
 	frozen  []wire.Ino // files whose first link is in a frozen subtree
 
-	edits   edits
 	reports map[wire.Ino]*report
+	// unconfirmed are subtree roots whose dentry may count other sums than their inode records.
+	unconfirmed map[wire.Ino]bool
+
+	edits   edits
 	tasks   []*Task // Run removes those that have ended
 	reads   int
 	next    *sharedRead
@@ -72,7 +75,7 @@ type Tracker struct {
 // New returns a Tracker that owns the deltas under locks. Without a reader they wait for lagNs.
 func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64) *Tracker {
 	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{},
-		queries: map[query]bool{}}
+		unconfirmed: map[wire.Ino]bool{}, queries: map[query]bool{}}
 	s.InSnapshots = func(*cache.Inode) bool { return false }
 	s.Propagating = func(*cache.Inode) {}
 	s.edits.byIno = map[wire.Ino]*edit{}
@@ -171,21 +174,24 @@ func (s *Tracker) MarkDirty(in *cache.Inode) {
 
 // MarkIfStale does so if the cache shows a delta.
 func (s *Tracker) MarkIfStale(in *cache.Inode) {
-	if stale(in) {
+	if s.stale(in) {
 		s.MarkDirty(in)
 	}
 }
 
 func hasHeader(in *cache.Inode) bool { return in != nil && in.Dir() != nil && in.Dir().HasHeader() }
 
-func stale(in *cache.Inode) bool {
+func (s *Tracker) stale(in *cache.Inode) bool {
 	switch {
 	case in.IsStub() || in.IsStray() || in.Ino() < wire.FirstFreeIno:
 		return false
 	case !in.IsDir():
 		return in.InLinksDir() && (in.Rec.Rstat() != chargeOf(in) || in.Rec.Edited())
 	}
-	return hasHeader(in) && in.Dir().FragOf() == nil && in.Dir().Outward() != in.Rec.Rstat()
+	if !hasHeader(in) || in.Dir().FragOf() != nil {
+		return false
+	}
+	return in.Dir().Outward() != in.Rec.Rstat() || s.unconfirmed[in.Ino()]
 }
 
 // Pending lists all inodes that may have a delta, for a segment head.
@@ -202,7 +208,7 @@ func (s *Tracker) Check(d *cache.Dir) {
 	if in.IsStub() || in.IsSystem() || in.IsStray() || !d.HasHeader() {
 		return
 	}
-	if stale(in) && !in.RstatDirty && !slices.Contains(s.Loading(), in.Ino()) {
+	if s.stale(in) && !in.RstatDirty && !slices.Contains(s.Loading(), in.Ino()) {
 		must.Failf("%v holds %v and is counted as %v, but is not dirty", in, &d.Header.Rstat, in.Rec.Rstat())
 	}
 	for _, dn := range d.All {
