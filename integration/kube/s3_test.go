@@ -40,6 +40,15 @@ func serveS3(c cluster) {
 	c.prints("over S3\n1000", inPod("job", "cat /data/upload; stat -c %u /data/upload"))
 	c.await("capstan_s3_", "curl -fsS http://"+gateways[0]+":9283/metrics")
 
+	// Running pods follow their Secret, as they must after a replacement of the CA. A refusal names the key.
+	c.sh(admin + `auth create s3-next --out next.conf
+		kubectl -n capstan create secret generic s3-key --from-file=capstan.conf=next.conf --dry-run=client -o yaml |
+			kubectl apply --validate=false -f -
+		kubectl -n capstan annotate pods -l app.kubernetes.io/component=s3 key=next`)
+	c.await(`key "s3-next"`, "kubectl -n capstan exec deploy/capstan-s3 -c gateway -- "+
+		"capstan auth ls --conf /etc/capstan/capstan.conf 2>&1 || true")
+	c.prints("over S3", request(1, "upload"))
+
 	c.sh("helm upgrade capstan ./chart -n capstan --wait --reuse-values --set s3.replicas=0; kubectl delete pod/job pvc/objects")
 	c.awaitNoVolumes()
 	c.await("bucket proj: its directory is gone", admin+"health || true")

@@ -18,6 +18,16 @@ spec:
       tolerations: {{ toJson $s3.tolerations }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532}
+      # The gateway remembers the monitors beside its configuration, so that needs a writable directory.
+      # It is a link, because a mount with subPath would not follow the Secret to a new CA.
+      initContainers:
+        - name: link
+          {{- include "capstan.image" . | nindent 10 }}
+          args: [kube, link, /run/capstan-key/capstan.conf, /etc/capstan/capstan.conf]
+          {{- include "capstan.unprivileged" . | nindent 10 }}
+          resources: {{ toJson $s3.resources }}
+          volumeMounts:
+            - {name: conf, mountPath: /etc/capstan}
       containers:
         - name: gateway
           {{- include "capstan.image" . | nindent 10 }}
@@ -43,9 +53,8 @@ spec:
           {{- include "capstan.unprivileged" . | nindent 10 }}
           resources: {{ toJson $s3.resources }}
           volumeMounts:
-            # A writable directory, where the gateway remembers the monitors that it learns of.
             - {name: conf, mountPath: /etc/capstan}
-            - {name: key, mountPath: /etc/capstan/capstan.conf, subPath: capstan.conf, readOnly: true}
+            - {name: key, mountPath: /run/capstan-key, readOnly: true}
             {{- if $s3.tlsSecret }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
