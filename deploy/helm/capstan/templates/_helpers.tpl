@@ -63,3 +63,16 @@ livenessProbe:
 {{- $found := .Capabilities.APIVersions.Has "groupsnapshot.storage.k8s.io/v1" }}
 {{- if and (include "capstan.snapshots" .) (or (eq $enabled "true") (and (eq $enabled "auto") $found)) }}yes{{ end }}
 {{- end }}
+
+{{/* An init container that links a Secret's capstan.conf into the volume "conf". It takes the root
+context, the Secret's mount path and the resources. A client remembers the monitors beside its
+configuration, so that needs a writable directory. A mount with subPath would not follow the Secret. */}}
+{{- define "capstan.linkConf" -}}
+- name: link
+  {{- include "capstan.image" (index . 0) | nindent 2 }}
+  args: [kube, link, {{ index . 1 }}/capstan.conf, /etc/capstan/capstan.conf]
+  {{- include "capstan.unprivileged" (index . 0) | nindent 2 }}
+  resources: {{ toJson (index . 2) }}
+  volumeMounts:
+    - {name: conf, mountPath: /etc/capstan}
+{{- end }}

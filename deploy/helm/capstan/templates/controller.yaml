@@ -16,16 +16,7 @@ spec:
       tolerations: {{ toJson .Values.controller.tolerations }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532}
-      # The driver remembers the monitors beside its configuration, so that needs a writable directory.
-      # It is a link, because a mount with subPath would not follow the Secret to a new CA.
-      initContainers:
-        - name: link
-          {{- include "capstan.image" . | nindent 10 }}
-          args: [kube, link, /run/capstan-admin/capstan.conf, /etc/capstan/capstan.conf]
-          {{- include "capstan.unprivileged" . | nindent 10 }}
-          resources: {{ toJson .Values.controller.resources }}
-          volumeMounts:
-            - {name: conf, mountPath: /etc/capstan}
+      initContainers: {{- include "capstan.linkConf" (list . "/run/capstan-admin" .Values.controller.resources) | nindent 8 }}
       containers:
         - name: driver
           {{- include "capstan.image" . | nindent 10 }}
