@@ -67,7 +67,8 @@ func (s *Tracker) Resume() {
 		s.running++
 		done := func() {
 			i := slices.Index(s.loads, l)
-			s.loads = slices.Delete(s.loads, i, i+1)
+			copy(s.loads[1:], s.loads[:i]) // it is among the first few, and a failover may queue very many
+			s.loads = s.loads[1:]
 			s.running--
 			s.Resume()
 		}
