@@ -280,6 +280,22 @@ func TestCopiesFailIfAnOldMountHidesQuotas(t *testing.T) {
 	}
 }
 
+func TestCloneAndUndeleteFailIfAnOldRankHidesQuotas(t *testing.T) {
+	c := snapCluster(t, harness.WithBinary(harness.BinaryOf(t, "0.3.0")), harness.Args("--osds", "1"))
+	c.UseBinary(harness.Binary(t))
+	m := c.Mount()
+	sh(t, m, "mkdir -p t/d; echo old >t/d/f; setfattr -n ceph.quota.max_files -v 9 t/d; mkdir t/.snap/s; rm -r t/d")
+	leftOut := []string{"quotas, layouts and schedules are left out"}
+	t.Run("clone", func(t *testing.T) {
+		refuses(t, c, leftOut, "snap", "clone", m+"/t/.snap/s", m+"/clone")
+		sh(t, m, "grep -x old clone/d/f")
+	})
+	t.Run("undelete", func(t *testing.T) {
+		refuses(t, c, leftOut, "undelete", m+"/t/d")
+		sh(t, m, "grep -x old t/d/f")
+	})
+}
+
 func TestFullClusterDeletesSnapshots(t *testing.T) {
 	c := snapCluster(t, harness.Args("--osds", "1", "--osd-size", "128MiB"))
 	m := c.Mount()

@@ -13,7 +13,6 @@ import (
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/snapsync"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
@@ -181,9 +180,6 @@ This needs a configuration whose key reaches both paths and may take snapshots.`
 	flags.add(cmd)
 	line := func(b *strings.Builder, t snapclone.Totals) {
 		printable.Writef(b, "cloned %d files and %d directories: %s shared, %s copied\n", t.Files, t.Dirs, report.Size(t.SharedBytes), report.Size(t.CopiedBytes))
-		if t.SettingsHidden {
-			printable.Writef(b, "%v\n", extras.ErrNotShown)
-		}
 	}
 	return snapVerb(cmd, line, func(ctx context.Context, args []string) (totals snapclone.Totals, err error) {
 		err = withSession(ctx, &flags, func(s *vfs.Session) (err error) {

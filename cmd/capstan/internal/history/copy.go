@@ -34,6 +34,7 @@ func (r *run) copyMissing(past *node, into *target, names []string) {
 	err = cp.Run(r.ctx)
 	r.result.Bytes += cp.Totals().Bytes
 	r.result.OwnersNotKept += cp.Totals().OwnersNotKept
+	r.result.SettingsHidden = r.result.SettingsHidden || cp.Totals().SettingsHidden
 	if err != nil && !errors.Is(err, treecopy.ErrIncomplete) { // an incomplete copy has only whole files
 		r.check(into.path, err)
 		names = nil

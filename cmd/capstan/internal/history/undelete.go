@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
@@ -40,6 +41,8 @@ type Result struct {
 	Failures uint64    `json:"failures"`
 
 	OwnersNotKept uint64 `json:"owners_not_kept,omitempty"` // only root can set them
+
+	SettingsHidden bool `json:"settings_hidden,omitempty"` // see extras.ErrNotShown
 }
 
 // Undelete brings back a deleted file or directory, or what a directory lacks. It replaces nothing.
@@ -86,6 +89,8 @@ func (u *Undelete) Run(ctx context.Context, path string) (Result, error) {
 		err = fmt.Errorf("%d entries were not restored", r.result.Failures)
 	case r.result.OwnersNotKept > 0:
 		err = fmt.Errorf("%d entries are back with your user or group, since only root can give them to others", r.result.OwnersNotKept)
+	case r.result.SettingsHidden:
+		err = fmt.Errorf("the files are back, but %w", extras.ErrNotShown)
 	}
 	return r.result, err
 }

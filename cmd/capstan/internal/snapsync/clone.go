@@ -63,8 +63,13 @@ func Clone(ctx context.Context, s *vfs.Session, source, target string) (totals s
 		totals.LeftOut++
 		totals.WhyLeftOut = err.Error()
 	}
-	if err := parent.Fsync(); err != nil || totals.LeftOut == 0 {
+	switch err := parent.Fsync(); {
+	case err != nil:
 		return totals, err
+	case totals.SettingsHidden:
+		return totals, fmt.Errorf("%w: %w", ErrLeftOut, extras.ErrNotShown)
+	case totals.LeftOut == 0:
+		return totals, nil
 	}
 	return totals, fmt.Errorf("%w in %d places, for example because of this: %s", ErrLeftOut, totals.LeftOut, totals.WhyLeftOut)
 }
