@@ -385,10 +385,7 @@ func (w *World) heal() {
 		w.mon.elect(false)
 	}
 	for _, id := range w.mon.M.OSDIDs() {
-		if w.nodes[id].gone && w.res.Drained > 0 { // a late boot message has undone its removal
-			w.mon.Down(id)
-			w.mon.now(&mon.OSDRemove{ID: id})
-		} else if o := w.mon.M.OSDs[id]; !o.In {
+		if o := w.mon.M.OSDs[id]; !o.In {
 			w.mon.now(&mon.OSDPlace{ID: id, In: true, Reweight: o.Reweight})
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // to others, it is stopped when no PG names it any more, and `osd rm` forgets it. Nothing of it comes back, its store is
 // gone for the others, and all that the checkers ask is asked of those that are left.
 
-// drain begins with it, and looks again until it is done.
+// drain begins with it, and keeps looking until the run ends.
 func (w *World) drain() {
 	n := w.nodes[w.fate.IntN(len(w.nodes))]
 	o, ok := w.mon.M.OSDs[n.id]
@@ -29,13 +29,12 @@ func (w *World) drain() {
 			n.gone = true
 			n.crash()
 		}
-		if n.gone {
+		if _, listed := w.mon.M.OSDs[n.id]; n.gone && listed { // a late boot message may undo its removal
 			w.mon.Down(n.id)
 			w.mon.now(&mon.OSDRemove{ID: n.id}) // refused while a proposal that was under way names it again
-			if _, is := w.mon.M.OSDs[n.id]; !is {
-				w.res.Drained++
-				return
-			}
+		}
+		if _, listed := w.mon.M.OSDs[n.id]; n.gone && !listed {
+			w.res.Drained = 1
 		}
 		w.after(300*ms, look)
 	}
