@@ -14,10 +14,11 @@ const (
 	Level1 Level = 1 + iota // version 0.1.0
 	Level2                  // version 0.2.0
 	Level3                  // version 0.3.0
-	Level4
+	Level4                  // version 0.4.0
+	Level5
 
 	// CurrentLevel is the level of this program.
-	CurrentLevel = Level4
+	CurrentLevel = Level5
 )
 
 // levelShift is the first bit of Hello.Features that announces levels. There is one bit for each
@@ -43,6 +44,7 @@ var releasedTypes = [CurrentLevel][]typeRange{
 		{0x328, 0x329}, {0x32f, 0x332}, {0x338, 0x339}, {0x4e0, 0x4e2}},
 	Level3: {{0x121, 0x121}, {0x128, 0x129}, {0x248, 0x249}, {0x250, 0x254}, {0x4e8, 0x4e8},
 		{0x4f0, 0x4f2}},
+	Level4: nil, // it added only fields
 }
 
 // Level returns the level that added t.

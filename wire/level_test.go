@@ -61,6 +61,7 @@ var releasedLayouts = map[Level]string{
 	Level1: "6f2edbc30480a4b9",
 	Level2: "f81a7f032aa1d324",
 	Level3: "62af2aada33c302d",
+	Level4: "f9faf379a13d15a1",
 }
 
 func TestReleasedLevelsAreFrozen(t *testing.T) {
