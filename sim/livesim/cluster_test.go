@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -48,8 +49,8 @@ type cluster struct {
 	bugs  wrong.Set // of the clients
 	admin *monc.Client
 
-	rankBugs  mds.Fault
-	configure func(*client.Config) // of further clients; may be nil
+	configureMDS func(*mdsserver.Config)
+	configure    func(*client.Config) // of further clients; may be nil
 
 	mu      sync.Mutex
 	running map[string]func() // ends the daemon
@@ -61,6 +62,11 @@ func simulate(t *testing.T, test func(*cluster)) { simulateWith(t, 0, test) }
 
 // simulateWith does so with seeded bugs in the ranks.
 func simulateWith(t *testing.T, bugs mds.Fault, test func(*cluster)) {
+	simulateConfigured(t, func(cfg *mdsserver.Config) { cfg.Faults = bugs }, test)
+}
+
+// simulateConfigured does so with other settings of the metadata daemons.
+func simulateConfigured(t *testing.T, configureMDS func(*mdsserver.Config), test func(*cluster)) {
 	dir, err := os.MkdirTemp("/dev/shm", "livesim") // where fsync takes no time
 	if err != nil {
 		dir = t.TempDir()
@@ -71,7 +77,7 @@ func simulateWith(t *testing.T, bugs mds.Fault, test func(*cluster)) {
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{T: t, net: newNetwork(), dir: dir, rankBugs: bugs, running: map[string]func(){}}
+		c := &cluster{T: t, net: newNetwork(), dir: dir, configureMDS: configureMDS, running: map[string]func(){}}
 		defer c.shutDown()
 		for _, name := range daemons {
 			c.start(name)
@@ -99,13 +105,19 @@ func (c *cluster) must(err error) {
 	}
 }
 
+// log prints from the level CAPSTAN_LOG on. It fails the test if a rank refuses the data of a live session.
 func (c *cluster) log(host string) zerolog.Logger {
-	level, err := zerolog.ParseLevel(os.Getenv("CAPSTAN_LOG"))
-	if err != nil || level == zerolog.NoLevel {
-		return zerolog.Nop()
+	log := zerolog.New(io.Discard).Level(zerolog.WarnLevel)
+	if level, err := zerolog.ParseLevel(os.Getenv("CAPSTAN_LOG")); err == nil && level != zerolog.NoLevel {
+		log = zerolog.New(os.Stderr).Level(min(level, zerolog.WarnLevel))
 	}
-	stamp := zerolog.HookFunc(func(e *zerolog.Event, _ zerolog.Level, _ string) { e.Str("at", time.Now().Format("04:05.000")) })
-	return zerolog.New(os.Stderr).Level(level).Hook(stamp).With().Str("host", host).Logger()
+	watch := zerolog.HookFunc(func(e *zerolog.Event, level zerolog.Level, text string) {
+		e.Str("at", time.Now().Format("04:05.000"))
+		if level >= zerolog.WarnLevel && strings.Contains(text, "refused a flush") {
+			c.Errorf("%s: %s", host, text)
+		}
+	})
+	return log.Hook(watch).With().Str("host", host).Logger()
 }
 
 func (c *cluster) dialMonitors(host string) *monc.Client {
@@ -159,8 +171,10 @@ func (c *cluster) launch(name string) (stop func(), err error) {
 		}
 		return reporting(d.Kill), nil
 	}
-	return c.superviseMDS(mdsserver.Config{Net: net, Name: id, Listen: addr, MonAddrs: monAddrs, Cluster: clusterID,
-		InlineMax: inlineMax, Faults: c.rankBugs, Log: c.log(name)})
+	cfg := mdsserver.Config{Net: net, Name: id, Listen: addr, MonAddrs: monAddrs, Cluster: clusterID,
+		InlineMax: inlineMax, Log: c.log(name)}
+	c.configureMDS(&cfg)
+	return c.superviseMDS(cfg)
 }
 
 // disk commits after a moment, as a real one does.
@@ -235,23 +249,29 @@ func (c *cluster) kill(name string) {
 }
 
 // activeMDS waits for rank 0 and returns its daemon.
-func (c *cluster) activeMDS() string {
+func (c *cluster) activeMDS() string { return c.holderOf(0) }
+
+// holderOf waits until a rank is active, and returns its daemon.
+func (c *cluster) holderOf(n wire.Rank) string {
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		if rank := c.admin.FSMap().Ranks[0]; rank.State == clustermap.RankActive {
+		if rank := c.admin.FSMap().Ranks[n]; rank.State == clustermap.RankActive {
 			return "mds." + rank.Daemon.Name
 		}
 	}
-	c.Fatal("rank 0 is not active")
+	c.Fatalf("rank %d is not active", n)
 	return ""
 }
 
-func (c *cluster) command(words ...string) {
+// command returns the JSON of the monitor's reply.
+func (c *cluster) command(words ...string) []byte {
 	c.Helper()
 	args, err := json.Marshal(words)
 	c.must(err)
 	reply, err := c.admin.Call(c.Context(), &wire.MonCommand{Args: args})
 	c.must(err)
-	if r, ok := reply.(*wire.MonCommandReply); !ok || r.Errno != 0 {
+	r, ok := reply.(*wire.MonCommandReply)
+	if !ok || r.Errno != 0 {
 		c.Fatalf("%v: %+v", words, reply)
 	}
+	return r.JSON
 }

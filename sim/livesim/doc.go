@@ -5,5 +5,6 @@
 // The package has only tests. A seed fixes the faults and the workload, but not the order in which
 // goroutines run, so a failure may take several runs of its seed to repeat.
 //
-// Start at cluster_test.go. seeded_test.go draws faults; the other tests script them.
+// Start at cluster_test.go. seeded_test.go draws faults that no application may notice, and
+// absence_test.go pairs of faults around each timeout. The other tests script theirs.
 package livesim

@@ -25,6 +25,7 @@ type network struct {
 
 	mu      sync.Mutex
 	cut     map[string]bool
+	severed map[[2]string]bool // by sender and receiver
 	down    map[string]bool
 	delay   map[[2]string]time.Duration // by sender and receiver
 	streams map[*stream]struct{}
@@ -39,7 +40,7 @@ type stream struct {
 
 func newNetwork() *network {
 	return &network{inner: msgr.NewMemory(), cut: map[string]bool{}, down: map[string]bool{},
-		delay: map[[2]string]time.Duration{}, streams: map[*stream]struct{}{}}
+		severed: map[[2]string]bool{}, delay: map[[2]string]time.Duration{}, streams: map[*stream]struct{}{}}
 }
 
 // setCut makes a host lose all packets, or ends that.
@@ -47,6 +48,16 @@ func (n *network) setCut(host string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[host] = cut
+}
+
+// setSevered makes a host lose the packets to and from some others, or ends that.
+func (n *network) setSevered(host string, others []string, severed bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, other := range others {
+		n.severed[[2]string{host, other}] = severed
+		n.severed[[2]string{other, host}] = severed
+	}
 }
 
 // setDelay slows the packets from one host to another.
@@ -81,7 +92,8 @@ func (n *network) reset(host string) {
 func (n *network) carry(ctx context.Context, from, to string) bool {
 	for waited := time.Duration(0); waited < streamTimeout; waited += retransmit {
 		n.mu.Lock()
-		lost, wait := n.cut[from] || n.cut[to], latency+n.delay[[2]string{from, to}]
+		lost := n.cut[from] || n.cut[to] || n.severed[[2]string{from, to}]
+		wait := latency + n.delay[[2]string{from, to}]
 		n.mu.Unlock()
 		if lost {
 			wait = retransmit

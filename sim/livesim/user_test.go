@@ -16,8 +16,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// patience ends a call that would otherwise keep virtual time running for ever.
-const patience = 3 * time.Minute
+// patience ends a call that would otherwise keep virtual time running for ever. It outlasts every fault.
+const patience = 8 * time.Minute
 
 // user is a client with calls by path. Like a kernel with ample memory, it forgets no inode.
 type user struct {

@@ -1,0 +1,269 @@
+package livesim
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	mdsserver "github.com/capstan-fs/capstan/mds/server"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// timeouts are the reconnect window, revoke_deadline, session_validity, the life of a silent stream,
+// and the life of a silent session.
+var timeouts = []time.Duration{3 * time.Second, 10 * time.Second, 15 * time.Second, streamTimeout, 300 * time.Second}
+
+// busyLimit is how long a rank waits for a writer that renews its session.
+const busyLimit = 5 * time.Minute
+
+// clientFault is what happens to the writer.
+type clientFault string
+
+const (
+	cutOff       clientFault = "cut"
+	cutFromOSD   clientFault = "no-osd"
+	cutFromOSDs  clientFault = "no-osds"
+	cutFromRanks clientFault = "no-rank"
+	cutFromMon   clientFault = "no-monitor"
+	switchFails  clientFault = "switch" // no host reaches another
+	crashes      clientFault = "crash"  // its last messages reach the OSDs, but no rank
+)
+
+// serverFault is what happens in the cluster meanwhile.
+type serverFault string
+
+const (
+	failover   serverFault = "failover"
+	migration  serverFault = "migration"
+	osdRestart serverFault = "osd-restart"
+	blackout   serverFault = "blackout"
+	rolling    serverFault = "roll" // the journal forgets what it had
+)
+
+// visit is what another client does meanwhile in one of the writer's directories.
+type visit string
+
+const (
+	noVisit   visit = "alone"
+	reading   visit = "read"
+	snapshots visit = "snapshot"
+)
+
+// absence is a fault of a client that writes, and what happens while it lasts.
+type absence struct {
+	client  clientFault
+	lasts   time.Duration
+	servers []serverFault
+	visit   visit
+	aged    bool // the writer's older files have left the journal
+	cold    bool // the rank has restarted since they were written, with an empty cache
+}
+
+func (a absence) String() string {
+	text := fmt.Sprintf("%s,%v,%s", a.client, a.lasts, a.visit)
+	for _, f := range a.servers {
+		text += "," + string(f)
+	}
+	if a.aged {
+		text += ",aged"
+	}
+	if a.cold {
+		text += ",cold"
+	}
+	return text
+}
+
+// mayLose reports whether the visitor may cost the writer what it had not synced in the visited directory.
+func (a absence) mayLose() bool {
+	waitedFor := (a.client == cutFromOSD || a.client == cutFromOSDs) && a.lasts < busyLimit-streamTimeout
+	return a.visit != noVisit && !waitedFor
+}
+
+func drawAbsence(rng *rand.Rand) absence {
+	a := absence{
+		client: pick(rng, []clientFault{cutOff, cutOff, cutFromOSD, cutFromOSDs, cutFromRanks, cutFromMon, switchFails, crashes, crashes}),
+		lasts:  (pick(rng, timeouts) - 2500*time.Millisecond + upTo(rng, 6*time.Second)).Round(time.Millisecond),
+		visit:  pick(rng, []visit{noVisit, reading, snapshots}),
+		cold:   rng.IntN(3) == 0,
+		aged:   rng.IntN(2) == 0,
+	}
+	for range rng.IntN(4) {
+		a.servers = append(a.servers, pick(rng, []serverFault{failover, failover, migration, osdRestart, blackout, rolling}))
+	}
+	return a
+}
+
+func TestAbsences(t *testing.T) {
+	for _, a := range []absence{
+		{client: cutOff, lasts: 17 * time.Second, visit: noVisit},
+		{client: switchFails, lasts: 12 * time.Second, visit: noVisit},
+		{client: crashes, lasts: 20 * time.Second, visit: noVisit, servers: []serverFault{failover}, aged: true},
+		{client: cutOff, lasts: 9 * time.Second, visit: noVisit, servers: []serverFault{failover}, aged: true},
+		{client: cutOff, lasts: time.Minute, visit: noVisit, servers: []serverFault{failover, migration, failover}},
+		{client: cutFromOSDs, lasts: 30 * time.Second, visit: reading},
+		{client: cutOff, lasts: 25 * time.Second, visit: reading},
+		{client: cutOff, lasts: 25 * time.Second, visit: snapshots},
+		{client: cutOff, lasts: 305 * time.Second, visit: noVisit},
+	} {
+		t.Run(a.String(), func(t *testing.T) { a.run(t, rand.New(rand.NewPCG(1, 0))) })
+	}
+}
+
+func TestDrawnAbsences(t *testing.T) {
+	for _, seed := range seeds(t, 2) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		a := drawAbsence(rng)
+		if !t.Run(fmt.Sprint(seed, ",", a), func(t *testing.T) { a.run(t, rng) }) {
+			t.Logf("repeat with: CAPSTAN_LOG=info CAPSTAN_SIM_FROM=%d CAPSTAN_SIM_SEEDS=1 go test -run %s ./sim/livesim", seed, t.Name())
+		}
+	}
+}
+
+func (a absence) run(t *testing.T, rng *rand.Rand) {
+	warm := !a.aged && !a.cold && rng.IntN(2) == 0
+	configure := func(cfg *mdsserver.Config) {
+		cfg.RecoveryBudget = time.Second // for a journal of less than journalBytes
+		cfg.StandbyReplay = warm
+	}
+	simulateConfigured(t, configure, func(c *cluster) {
+		s := &scene{cluster: c, absence: a, rng: rng}
+		s.prepare()
+		s.play()
+		s.judge()
+	})
+}
+
+// scene is one run of an absence.
+type scene struct {
+	*cluster
+	absence
+	rng                       *rand.Rand
+	writer, visitor, operator *user
+	folders                   []*folder // the visitor uses only the first
+	rank                      wire.Rank // of the folders
+	fillers                   int
+}
+
+func (s *scene) prepare() {
+	for _, f := range s.servers {
+		if f == migration {
+			s.command("fs", "set", "ranks", "2")
+		}
+	}
+	s.writer = s.mount()
+	s.visitor = s.mount()
+	s.operator = s.mount()
+	s.must(errors.Join(s.operator.mkdir("w"), s.operator.mkdir("w/filler")))
+	for _, use := range []firstUse{readFirst, statFirst, snapshotFirst, appendFirst} {
+		s.folders = append(s.folders, newFolder(s.writer, use))
+	}
+	time.Sleep(settleTime)
+	if s.aged {
+		s.must(s.rollJournal())
+	}
+	if s.cold {
+		s.inject(failover)
+	}
+	s.must(s.operator.mkdir("w/other")) // so the writer has no delegation above its folders
+	for _, d := range s.folders {
+		d.resume()
+	}
+	time.Sleep(upTo(s.rng, 50*time.Millisecond))
+}
+
+const journalBytes = 5 << 20
+
+// rollJournal pushes all else out of the journal of the folders' rank.
+func (s *scene) rollJournal() error {
+	value := string(make([]byte, 60_000))
+	for range journalBytes / len(value) {
+		s.fillers++
+		name := fmt.Sprint("w/filler/", s.fillers)
+		if err := errors.Join(s.operator.mkdir(name), s.operator.setxattr(name, "user.filler", value)); err != nil {
+			return err
+		}
+	}
+	time.Sleep(time.Second)
+	return s.operator.sync()
+}
+
+func (s *scene) play() {
+	var work sync.WaitGroup
+	defer work.Wait()
+	osd := fmt.Sprint("osd.", s.rng.IntN(len(s.disks)))
+	s.setAway(osd, true)
+	work.Go(func() {
+		time.Sleep(s.lasts)
+		s.setAway(osd, false)
+	})
+	// The large logs come first: behind any other change, an fsync waits for the rank.
+	for _, d := range s.folders {
+		startJobs(&work, d.records[:1])
+	}
+	time.Sleep(10 * time.Millisecond)
+	for _, d := range s.folders {
+		startJobs(&work, d.records[1:])
+	}
+	time.Sleep(200 * time.Millisecond)
+	if s.client == crashes {
+		s.writer.kill()
+	}
+	delay := upTo(s.rng, s.lasts/8)
+	work.Go(func() {
+		time.Sleep(delay)
+		s.folders[0].receive(s.visitor, s.visit)
+	})
+	for _, f := range s.servers {
+		s.inject(f)
+		time.Sleep(s.lasts / time.Duration(len(s.servers)))
+	}
+}
+
+func (s *scene) setAway(osd string, away bool) {
+	switch s.client {
+	case cutOff:
+		s.writer.setCut(away)
+	case cutFromOSD:
+		s.net.setSevered(s.writer.host, []string{osd}, away)
+	case cutFromOSDs:
+		s.net.setSevered(s.writer.host, []string{"osd.0", "osd.1", "osd.2"}, away)
+	case cutFromRanks, crashes:
+		s.net.setSevered(s.writer.host, []string{"mds.a", "mds.b"}, away)
+	case cutFromMon:
+		s.net.setSevered(s.writer.host, []string{"mon.a"}, away)
+	case switchFails:
+		for _, name := range daemons {
+			s.net.setCut(name, away)
+		}
+	}
+}
+
+func (s *scene) inject(f serverFault) {
+	switch f {
+	case failover:
+		s.restartTogether(s.holderOf(s.rank))
+	case migration:
+		s.rank = 1 - s.rank
+		s.must(s.operator.setxattr("w", "ceph.dir.pin", fmt.Sprintf("%d", s.rank)))
+	case osdRestart:
+		s.restartTogether(fmt.Sprint("osd.", s.rng.IntN(len(s.disks))))
+	case blackout:
+		s.restartTogether(daemons...)
+	case rolling:
+		s.must(s.rollJournal())
+	}
+}
+
+func (c *cluster) restartTogether(names ...string) {
+	for _, name := range names {
+		c.kill(name)
+	}
+	var started sync.WaitGroup
+	for _, name := range names {
+		started.Go(func() { c.start(name) })
+	}
+	started.Wait()
+}
