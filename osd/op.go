@@ -220,7 +220,21 @@ func (p *pg) run(q *op) bool {
 		o.reply(q, &wire.OSDReply{Status: wire.OSDFull, Errno: object.ENOSPC})
 		return true
 	}
+	if p.overtakes(q) {
+		o.reply(q, &wire.OSDReply{Status: wire.OSDWrong})
+		return true
+	}
 	return p.write(q)
+}
+
+// overtakes reports whether the client's previous change of the object is still to run. It was refused,
+// was dropped with an interval or waits for a map, and would undo q when it comes again.
+func (p *pg) overtakes(q *op) bool {
+	if q.msg.After == 0 {
+		return false
+	}
+	h, retired := p.log.Result(q.inst, q.msg.After)
+	return h == nil && !retired
 }
 
 // runParked retries the objects with waiting ops, oldest first.

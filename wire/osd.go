@@ -127,6 +127,10 @@ type OSDOp struct {
 
 	// Shard, in place of Ops, asks a holder for a range of a shard of Object.
 	Shard *ShardRange `wire:"optional,3"`
+
+	// After is the sender's previous change of Object, if that has no answer yet. The primary answers
+	// OSDWrong unless it has logged that one.
+	After Tid `wire:"optional,5"`
 }
 
 // OSDStatus says whether an OSDReply is the answer of the operation.

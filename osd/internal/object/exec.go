@@ -204,7 +204,10 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		if !x.fresh {
 			r.Data = wire.PutExtents(x.lost.Union(st.Extents(id, x.name)).Within(op.Off, op.Len))
 		}
-	case wire.ObjTrim, wire.ObjAcceptLoss: // the PG plans them
+	case wire.ObjTrim, wire.ObjAcceptLoss: // the PG plans them, but only if they stand alone
+		if len(x.Results) > 1 {
+			return EINVAL
+		}
 	case wire.ObjMarkLost:
 		return x.markLost(op.Off, op.Len)
 	case wire.ObjList:

@@ -121,7 +121,7 @@ func (r *Replica) OnRepl(from wire.Instance, m *wire.Repl, data []byte, sums []u
 	for i, off := 0, 0; i < len(m.Entries); i++ {
 		e, n := decode(&m.Entries[i], data, off, sums)
 		if e == nil {
-			return
+			break // the log has the entries before it, so the store must get them
 		}
 		off += n
 		if !r.Log.Last().Less(e.Version) {
