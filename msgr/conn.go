@@ -53,6 +53,9 @@ type Conn struct {
 	user     atomic.Pointer[any]
 	queued   atomic.Int64
 
+	watchdog   watchdog
+	streamless atomic.Bool // a session has lost its stream and has no new one yet
+
 	admission admission // a dialled connection has no valid
 
 	mu     sync.Mutex
@@ -71,7 +74,8 @@ type link struct {
 	wr      tryWriter // nil: only blocking writes
 	writing bool      // guarded by Conn.mu
 	done    chan struct{}
-	cause   error // why it was broken from this side; guarded by Conn.mu
+	cause   error  // why it was broken from this side; guarded by Conn.mu
+	relay   *relay // set by the hello if the stream is passed on, and so has no Conn
 }
 
 func newLink(nc net.Conn) *link {

@@ -49,6 +49,7 @@ func DialSession(ctx context.Context, net Network, addr string, self Peer, h Han
 	c.admission.valid = nil
 	c.sess = newSession(id)
 	c.sess.dialed, c.sess.net, c.sess.addr = true, net, addr
+	c.Watch(true)
 	go c.run(l)
 	return c, nil
 }

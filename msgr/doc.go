@@ -19,6 +19,9 @@
 // until acknowledged and sent again after a break. It has the same surface. A peer that no
 // longer knows the session says so, and Handler.Closed gets ErrUnknownSession.
 //
+// A watched Conn ends a stream that TCP finds dead (stalled.go). A server can pass a stream on to
+// another server (relay.go).
+//
 // A Network that authenticates returns Guarded streams, which add TLS and the peer's identity.
 //
 // Words: stream (a net.Conn), link (one stream of a Conn with its buffers), front, data, batch.

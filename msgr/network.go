@@ -2,7 +2,9 @@ package msgr
 
 import (
 	"context"
+	"errors"
 	"net"
+	"net/netip"
 	"syscall"
 	"time"
 
@@ -45,7 +47,24 @@ func (tcp) Listen(addr string) (net.Listener, error) {
 	return lc.Listen(context.Background(), "tcp", addr)
 }
 
+// A dial lasts up to dialAttempts times attemptTimeout. Each attempt has a new source port, which a
+// firewall or a bundle of links may treat differently, and starts TCP's backoff anew.
+const (
+	dialAttempts   = 5
+	attemptTimeout = 2 * time.Second
+)
+
 func (tcp) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{Timeout: 10 * time.Second, Control: tune, KeepAliveConfig: keepAlive}
-	return d.DialContext(ctx, "tcp", addr)
+	d := net.Dialer{Timeout: attemptTimeout, Control: tune, KeepAliveConfig: keepAlive}
+	if _, err := netip.ParseAddrPort(addr); err != nil { // to resolve a name may take longer than an attempt
+		d.Timeout *= dialAttempts
+		return d.DialContext(ctx, "tcp", addr)
+	}
+	for attempt := 1; ; attempt++ {
+		nc, err := d.DialContext(ctx, "tcp", addr)
+		failure, failed := errors.AsType[net.Error](err)
+		if !failed || !failure.Timeout() || ctx.Err() != nil || attempt == dialAttempts {
+			return nc, err
+		}
+	}
 }

@@ -2,6 +2,8 @@ package msgr
 
 import (
 	"cmp"
+	"context"
+	"net"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -20,6 +22,10 @@ type Options struct {
 	Level        wire.Level    // the protocol level to announce; wire.CurrentLevel
 	Screen       Screen        // of a server; nil: every peer and frame passes
 	Log          zerolog.Logger
+
+	// Relay, if set on a server, opens the onward stream for a peer that dials with Relayed. The Conn
+	// only describes that peer. The peer is told the error.
+	Relay func(context.Context, *Conn) (net.Conn, error)
 }
 
 func (o Options) withDefaults() Options {

@@ -84,6 +84,13 @@ func (s *Server) meet(nc net.Conn) {
 		c, err = s.answer(l)
 		return err
 	})
+	if l.relay != nil {
+		if err != nil {
+			nc.Close()
+		}
+		l.relay.run(s.ctx)
+		return
+	}
 	if err != nil {
 		nc.Close()
 		s.opt.Log.Debug().Err(err).Stringer("from", nc.RemoteAddr()).Msg("no connection came about")
@@ -125,6 +132,9 @@ func (s *Server) answer(l *link) (*Conn, error) {
 	}
 	if r := check(s.self, s.opt, hello); r != nil {
 		return nil, s.refuse(l, r)
+	}
+	if hello.Features&wire.FeatureRelay != 0 && s.opt.Relay != nil {
+		return nil, s.openRelay(l, hello)
 	}
 	sh := hello.Session
 	if sh.Resume {

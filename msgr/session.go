@@ -177,6 +177,7 @@ func (s *session) ackIfDue(c *Conn) {
 func (s *session) lost(c *Conn, l *link, err error) *link {
 	c.mu.Lock()
 	c.link = nil
+	c.streamless.Store(true)
 	s.broken = true
 	c.out.reset() // all of it is in unacked
 	over := c.closed || c.ended || errors.Is(err, ErrGoodbye) || errors.Is(err, ErrFeatures)
@@ -257,7 +258,9 @@ func (s *session) resume(c *Conn, l *link, received uint64) error {
 	}
 	s.acked = s.recv // the hello said it
 	c.link = l
+	c.streamless.Store(false)
 	c.mu.Unlock()
+	c.watchdog.streamChanged(c)
 	if w, ok := c.handler.(LinkWatcher); ok && s.broken {
 		w.LinkUp(c)
 	}
