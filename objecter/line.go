@@ -22,6 +22,7 @@ type line struct {
 	shy  time.Time   // until then it is asked for nothing as a member
 
 	out          outbox
+	open         int  // operations
 	load         int  // bytes of its open operations
 	extra        bool // the OSD had a line already
 	noExtraUntil time.Time

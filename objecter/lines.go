@@ -20,8 +20,9 @@ const (
 
 // object is what the open operations on one object share.
 type object struct {
-	open, changing int
-	line           *line // to the primary
+	open       int
+	lastChange *op   // the newest that mutates
+	line       *line // to the primary
 }
 
 func (o *Objecter) allLines() (all []*line) {
@@ -72,10 +73,12 @@ func (o *Objecter) primaryLine(ob *object, d clustermap.OSD) *line {
 // moveTo makes l, which may be nil, the line of q.
 func (q *op) moveTo(l *line) {
 	if q.line != nil {
+		q.line.open--
 		q.line.load -= q.bytes
 	}
 	q.line = l
 	if l != nil {
+		l.open++
 		l.load += q.bytes
 	}
 }

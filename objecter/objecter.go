@@ -89,6 +89,7 @@ type Objecter struct {
 	retry   *time.Timer // ops that were told WRONG under a map no newer than ours
 	hedge   *time.Timer
 	idle    *time.Timer
+	watch   *time.Timer
 	blocked bool
 	closed  bool
 
@@ -126,6 +127,8 @@ type op struct {
 	object   *object
 	crc      uint32 // of the data
 	bytes    int    // written and asked for
+
+	earlier, later *op // among the open changes of the object
 
 	encoding sync.Mutex // held while an attempt reads ops
 	over     bool       // guarded by encoding
@@ -267,6 +270,9 @@ func (o *Objecter) Close() {
 	if o.idle != nil {
 		o.idle.Stop()
 	}
+	if o.watch != nil {
+		o.watch.Stop()
+	}
 	hangUp := o.sayGoodbye(o.allLines())
 	o.lines = map[wire.OSDID][]*line{}
 	all := o.takeAll()
@@ -302,13 +308,13 @@ func (o *Objecter) link(q *op) {
 		o.objects[q.obj] = q.object
 	}
 	if q.object.open++; q.mutates {
-		q.object.changing++
+		q.object.addChange(q)
 	}
 }
 
 func (o *Objecter) unlink(q *op) {
 	if q.mutates {
-		q.object.changing--
+		q.object.removeChange(q)
 	}
 	if q.object.open--; q.object.open == 0 {
 		delete(o.objects, q.obj)
@@ -371,6 +377,7 @@ func (o *Objecter) sendOp(q *op) {
 		o.armPatience()
 	}
 	flags |= o.locateFlags(q)
+	o.armWatch()
 	o.stats.Sent++
 	if q.resent {
 		flags |= wire.OSDResent
@@ -382,7 +389,7 @@ func (o *Objecter) sendOp(q *op) {
 		flags |= wire.OSDExisting
 	}
 	m := wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket,
-		Keep: q.opt.Keep, Snap: q.opt.Snap, Other: q.opt.Other, Shard: q.shard}
+		Keep: q.opt.Keep, Snap: q.opt.Snap, Other: q.opt.Other, Shard: q.shard, After: q.after()}
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
 	}
@@ -492,7 +499,7 @@ func (o *Objecter) armRetry() {
 			return
 		}
 		connected := slices.DeleteFunc(o.allLines(), func(l *line) bool { return l.conn == nil })
-		o.resend(func(q *op) bool { return !q.sent })
+		o.resend(withLaterChanges(func(q *op) bool { return !q.sent }))
 		for _, l := range connected {
 			l.flush()
 		}

@@ -254,6 +254,7 @@ func (o *Objecter) grantLine(id wire.OSDID) (_ *line, up bool) {
 		return nil, false
 	}
 	if l := o.lineTo(d); l.conn != nil {
+		o.armWatch()
 		return l, true
 	}
 	return nil, true

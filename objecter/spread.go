@@ -45,7 +45,7 @@ func turn(name string, off uint64, n int) int {
 func (o *Objecter) memberFor(q *op, cfg clustermap.PGConfig) *line {
 	// With compressed copies, what does not shrink stays replicated.
 	coding := o.m.Pools[q.obj.Pool].Coding
-	if !q.spread || len(cfg.InSync) < 2 || q.object.changing > 0 || coding.On() && !coding.Copies() {
+	if !q.spread || len(cfg.InSync) < 2 || q.object.lastChange != nil || coding.On() && !coding.Copies() {
 		return nil
 	}
 	m := cfg.InSync[turn(q.obj.Name, q.ops[0].Off, len(cfg.InSync))]
