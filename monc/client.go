@@ -59,8 +59,8 @@ type Client struct {
 
 	mu         sync.Mutex
 	conn       *msgr.Conn
-	leader     string // where the last redirect pointed; used once
-	next       int    // address to try
+	leader     route // where the last redirect or search pointed; used once
+	next       int   // address to try
 	lastErr    error
 	leaderless bool // the last monitor that answered knew of no leader
 	tid        uint64
@@ -182,12 +182,12 @@ func (c *Client) run() {
 	defer close(c.done)
 	backoff := backoffMin
 	for c.ctx.Err() == nil {
-		addr := c.target()
-		served, err := c.serve(addr)
-		c.reportMismatch(addr, err)
+		to := c.target()
+		served, err := c.serve(to)
+		c.reportMismatch(to.addr, err)
 		c.mu.Lock()
 		c.conn = nil
-		redirected := c.leader != ""
+		redirected := c.leader != route{}
 		if err != nil {
 			c.lastErr = err
 		}
@@ -199,7 +199,13 @@ func (c *Client) run() {
 			return
 		}
 		if err != nil {
-			c.cfg.Log.Debug().Err(err).Str("mon", addr).Msg("monitor connection ended")
+			c.cfg.Log.Debug().Err(err).Stringer("mon", to).Msg("monitor connection ended")
+		}
+		if !redirected && !served && c.mayRelay() && unreachable(err) {
+			if r := c.seek(c.ctx, around(to.addr)); r != (route{}) {
+				c.redirect(r)
+				redirected = true
+			}
 		}
 		if redirected && backoff == backoffMin {
 			backoff *= 2
@@ -213,19 +219,31 @@ func (c *Client) run() {
 	}
 }
 
-// target is the leader somebody named, or the next monitor in turn: those of the newest
-// MonMap besides the configured ones.
-func (c *Client) target() string {
+// unreachable reports whether a connection has ended without an answer from the monitor.
+func unreachable(err error) bool {
+	return !errors.Is(err, msgr.ErrClosed) && !msgr.Refused(err) && !msgr.AuthFailed(err)
+}
+
+// redirect sets the route of the next connection.
+func (c *Client) redirect(r route) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if a := c.leader; a != "" {
-		c.leader = ""
+	c.leader = r
+}
+
+// target is the leader somebody named, or the next monitor in turn: those of the newest
+// MonMap besides the configured ones.
+func (c *Client) target() route {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if a := c.leader; a != (route{}) {
+		c.leader = route{}
 		return a
 	}
 	addrs := c.addrs()
 	a := addrs[c.next%len(addrs)]
 	c.next++
-	return a
+	return route{addr: a}
 }
 
 func (c *Client) addrs() []string {
@@ -247,15 +265,15 @@ func appendNew(addrs []string, a string) []string {
 	return append(addrs[:len(addrs):len(addrs)], a)
 }
 
-// serve dials addr and stays until the connection ends. served: it led at least once.
-func (c *Client) serve(addr string) (served bool, err error) {
-	ctx, cancel := context.WithTimeout(c.ctx, dialTimeout)
+// serve dials and stays until the connection ends. served: it led at least once.
+func (c *Client) serve(to route) (served bool, err error) {
+	ctx, cancel := context.WithTimeout(c.ctx, to.timeout())
 	defer cancel()
 	h := &handler{c: c, closed: make(chan struct{})}
-	conn, err := msgr.Dial(ctx, c.cfg.Net, addr, c.cfg.Self, h)
+	conn, err := msgr.Dial(ctx, c.network(to), to.addr, c.cfg.Self, h)
 	c.auth.dialled(err, len(c.cfg.Addrs))
 	if err != nil {
-		return false, fmt.Errorf("monc: %s: %w", addr, err)
+		return false, fmt.Errorf("monc: %s: %w", to, err)
 	}
 	defer conn.Close()
 	c.heard.Store(0)
@@ -275,20 +293,30 @@ func (c *Client) serve(addr string) (served bool, err error) {
 	seeking, stopSeeking := context.WithCancel(c.ctx)
 	defer stopSeeking()
 	var doubt <-chan time.Time
-	var found chan string // not nil while a search runs
+	var found chan route // not nil while a search runs
+	begin := func(s search) {
+		if found == nil {
+			found = make(chan route, 1)
+			go func(found chan<- route) { found <- c.seek(seeking, s) }(found)
+		}
+	}
+	var tryDirect <-chan time.Time
+	if to.relayed {
+		c.cfg.Log.Info().Str("leader", conn.Peer().Addr).Str("through", to.addr).Msg("reaching the leading monitor through another")
+		tryDirect = time.Tick(directEvery)
+	}
 	for {
 		select {
 		case <-doubt:
-			if found == nil && c.heard.Load() > 0 {
-				found = make(chan string, 1)
-				go func(found chan<- string) { found <- c.seekLeader(seeking, addr) }(found)
+			if c.heard.Load() > 0 {
+				begin(c.whileSilent(to, conn))
 			}
+		case <-tryDirect:
+			begin(direct())
 		case leader := <-found:
-			if found = nil; leader != "" {
-				c.mu.Lock()
-				c.leader = leader
-				c.mu.Unlock()
-				return h.led.Load(), fmt.Errorf("monc: %s is silent, and %s leads", addr, leader)
+			if found = nil; leader != (route{}) {
+				c.redirect(leader)
+				return h.led.Load(), fmt.Errorf("monc: left %s for %s", to, leader)
 			}
 		case <-h.closed:
 			return h.led.Load(), h.err
@@ -296,7 +324,7 @@ func (c *Client) serve(addr string) (served bool, err error) {
 			return true, ErrClosed
 		case <-ping.C:
 			if c.heard.Add(1) > silentPings {
-				return h.led.Load(), fmt.Errorf("monc: %s: silent", addr)
+				return h.led.Load(), fmt.Errorf("monc: %s: silent", to)
 			}
 			c.subscribe(conn)
 			doubt = time.After(doubtAfter)
@@ -342,7 +370,7 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 		case *wire.MonNotLeader:
 			h.c.mu.Lock()
 			if m.Leader != conn.Peer().Addr {
-				h.c.leader = m.Leader
+				h.c.leader = route{addr: m.Leader}
 			}
 			h.c.leaderless = m.Leader == ""
 			h.c.mu.Unlock()

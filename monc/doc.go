@@ -8,5 +8,6 @@
 // answered are sent again on the next one: every request of the conversation may arrive
 // twice. The newest maps are pointers that readers load without a lock.
 //
-// Start at client.go; maps.go takes the maps in.
+// Start at client.go; maps.go takes the maps in. A mount or tool that cannot reach the leader goes
+// through a follower: see route.go and seek.go.
 package monc

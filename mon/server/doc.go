@@ -5,8 +5,9 @@
 //	     │ maps                └──────────── committed ─────────────┤
 //	     └──────────────── pusher ◀──────────── newest state ───────┘
 //
-// Only the leading monitor serves; the others send whoever comes to it. A leader's memory
-// begins empty when it is elected and is thrown away when it is not any more.
+// Only the leading monitor serves; the others send whoever comes to it, or relay the stream of
+// a peer that cannot reach it (relay.go). A leader's memory begins empty when it is elected
+// and is thrown away when it is not any more.
 //
 // In a larger quorum a monitor with an empty directory first asks the others whether there is
 // a cluster (quorum.go): only if all say no it is one of the founders; else it has lost its

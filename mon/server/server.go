@@ -200,7 +200,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	guard := access.NewGuard(wire.KindMon, cfg.Log)
 	guard.OnCommand, d.events.added = d.logCommand, make(chan struct{}, 1)
 	d.self = msgr.Peer{Instance: cfg.Instance, Addr: d.addr, Cluster: cfg.Cluster}
-	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: guard.Screen})
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: guard.Screen, Relay: d.dialLeaderFor})
 	if !d.has && len(cfg.Mons) > 1 { // has to ask the others first, who may start after us
 		d.begun.Go(func() {
 			if err := d.begin(); err != nil && d.ctx.Err() == nil {

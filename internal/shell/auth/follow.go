@@ -87,7 +87,7 @@ func (r *renewer) catchUp(next uint64, f *follower) error {
 		r.log.Warn().Err(err).Msg("cannot save the cluster's new CA: run `capstan auth renew` on a writable copy of the configuration, and install that")
 	}
 	if saved && next > f.reported && r.all().of(next) != nil {
-		if _, err := r.ask(ctx, request{Saved: next}); err != nil {
+		if _, err := r.askLeader(ctx, request{Saved: next}); err != nil {
 			return err
 		}
 		f.reported = next

@@ -22,6 +22,7 @@ import (
 // and follows a replacement of the CA.
 type renewer struct {
 	inner      msgr.Network
+	relayed    msgr.Network // to the leader, through the monitor that is dialled
 	trust      *trust
 	log        zerolog.Logger
 	configured []string // monitor addresses
@@ -49,6 +50,7 @@ func newRenewer(inner msgr.Network, c *conf.Config, setting string, t *trust, lo
 	r := &renewer{inner: inner, trust: t, log: log, configured: monlist.List{Conf: c, Log: log}.Addrs(),
 		file: keyFile{path: c.Path, setting: setting}, keys: &wire.KeyMap{},
 		streams: map[uint64]streams{}, holders: map[*TicketHolder]struct{}{}}
+	r.relayed = msgr.Relayed(&Network{inner: inner, trust: t, log: log, own: r}, msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool}})
 	r.file.seen.Store(&creds)
 	r.hold(creds)
 	return r, nil

@@ -85,7 +85,7 @@ func (n *Network) HoldTickets(holder TicketHolder) (release func()) {
 
 func (r *renewer) exchangeTickets(ctx context.Context, generation uint64) error {
 	// The monitor refuses while some rank may still issue tickets under the old secret alone.
-	if _, err := r.ask(ctx, request{Exchange: generation}); err != nil {
+	if _, err := r.askLeader(ctx, request{Exchange: generation}); err != nil {
 		return err
 	}
 	exchange := func(old []*wire.FileTicket) (converted []*wire.FileTicket, err error) {
@@ -94,7 +94,7 @@ func (r *renewer) exchangeTickets(ctx context.Context, generation uint64) error 
 			for _, t := range batch {
 				req.Tickets = append(append(req.Tickets, t.MAC[:]...), t.Next[:]...)
 			}
-			v, err := r.ask(ctx, req)
+			v, err := r.askLeader(ctx, req)
 			if err != nil {
 				return nil, err
 			}
