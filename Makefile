@@ -148,8 +148,8 @@ FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan}
 faults-binaries: build
 	$(GO) test -vet=off -c -o bin/faults.test ./integration/faults
 
-faults: faults-binaries ## kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters FAULTS=regexp
-	$(FAULTS_RUN) '^TestFaults$$'
+faults: faults-binaries ## kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters FAULTS=regexp LASTS=seconds RUN=seed
+	$(FAULTS_RUN) '^TestFaults$$/($(RUN))'
 
 fault-bugs: export CAPSTAN_BIN = $(CURDIR)/bin/seededbugs/capstan
 fault-bugs: faults-binaries ## the snapshot checks of make faults must catch a seeded bug for each rule; RUN=SN4

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 // fd is the only descriptor that an operation uses.
@@ -64,21 +65,9 @@ func (t *turn) calls(steps ...differ.Step) error {
 	case end == inDoubt, t.mount == t.harm.Victim && (end == failed || !synced):
 		return t.resolveDoubt(before, names)
 	case end == failed:
-		if last.Op == "pwrite" && !t.mount.IsCurrent() { // a mount of 0.3.0 keeps the pages of a failed write
-			if err := t.dropPages(steps[0].Path); err != nil {
-				return err
-			}
-		}
 		return t.checkUnchanged(last, nearQuota.when(mayExceedQuota(before, names, last.Off+last.Len)))
 	}
 	return nil
-}
-
-// dropPages removes a file from the page cache of the turn's mount.
-func (t *turn) dropPages(name string) error {
-	open := differ.Step{Op: "open", FD: fd, Path: t.inHome(name), Flags: unix.O_RDONLY}
-	_, err := t.as(0, t.mount).succeed(open, onFile("drop-cache"), onFile("close"))
-	return err
 }
 
 func (t *turn) call(s differ.Step, names []string) (outcome, error) {
@@ -158,6 +147,12 @@ func (t *turn) refusals(s differ.Step, names []string) (errnos []unix.Errno) {
 
 // resolveDoubt accepts any state of what the calls have named, and nothing else.
 func (t *turn) resolveDoubt(before filetree.Tree, names []string) error {
+	if t.mount == t.harm.Victim {
+		// An evicted mount replays its changes when it returns, so the doubt lasts until then. The sync
+		// fails if the mount has died or lost them, which ends the doubt too.
+		end := t.history.begin("capstan sync on " + t.mount.Name)
+		end(fmt.Sprint(site.Shell(t.mount.Node, "capstan sync mnt")))
+	}
 	got, err := t.readHome(t.soundMount(t.mount))
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ func (t *turn) read(dir string) (filetree.Tree, error) {
 		return nil, err
 	}
 	for name, e := range r.Tree {
-		if e.Ino > 1<<53 && t.mount.IsCurrent() {
+		if e.Ino > 1<<53 {
 			text := fmt.Sprintf("%s has the number %#x", name, e.Ino)
 			return r.Tree, t.report(finding{rule: exactInodes, where: dir, text: text})
 		}
@@ -50,15 +50,7 @@ func (t *turn) checkTree(dir string, want filetree.Tree, template finding) error
 		return err
 	}
 	template.where = dir
-	return t.report(t.copyDifferences(got, want, template)...)
-}
-
-// copyDifferences is differences for a snapshot or a copy of one. An older mount shows no quotas there.
-func (t *turn) copyDifferences(got, want filetree.Tree, template finding) []finding {
-	if template.rule == faithfulCopy && !t.mount.IsCurrent() {
-		got, want = withoutQuotas(got), withoutQuotas(want)
-	}
-	return differences(got, want, template)
+	return t.report(differences(got, want, template)...)
 }
 
 // checkHome compares the home with the model.

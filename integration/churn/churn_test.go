@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
-	"github.com/capstan-fs/capstan/integration/leash"
 )
 
-func TestMain(m *testing.M) { leash.Main(m) }
+func TestMain(m *testing.M) { site.Main(m) }
 
 // TestChurn runs $SEEDS seeds from $SEED on, each on a cluster of its own.
 func TestChurn(t *testing.T) {

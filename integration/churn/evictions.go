@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 // evictionLine is what a rank logs. Its groups are the instance, and a name such as "client1:/mnt pid 7".
@@ -42,13 +44,22 @@ func (e *evictions) unexcused(log string) (findings []finding) {
 		place, pid, _ := strings.Cut(name, " pid ")
 		host, program, _ := strings.Cut(place, ":")
 		isCommand := program == "snap" // one that ends during a failover cannot close its session
-		isVictim := e.victim != "" && host == e.victim || slices.Contains(e.killed, pid)
-		if !isCommand && !isVictim {
+		isVictim := host == site.Guest || e.victim != "" && host == e.victim || slices.Contains(e.killed, pid)
+		// A new rank fences a mount that is 3 s late, as on a busy machine. The model excuses no loss for that.
+		isLate := strings.Contains(line, "it did not reconnect in time")
+		if !isCommand && !isVictim && !isLate {
 			findings = append(findings, finding{rule: onlyVictims, text: line})
 		}
 	}
 	return findings
 }
+
+func (w *world) checkEvictions() {
+	w.alone(func() { w.must(w.judgeEvictions()) })
+}
+
+// judgeEvictions reads the ranks' logs. The gate must be locked.
+func (w *world) judgeEvictions() error { return w.judge(w.evictions.unexcused(w.serverLogs())...) }
 
 func (w *world) serverLogs() string {
 	var logs strings.Builder

@@ -10,13 +10,18 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 )
 
+// holdBudget limits a run to about one long fault, besides its absence.
+const holdBudget = 10 * time.Second
+
 // inject runs one fault and its repair, and waits until all workers have gone on.
 func (d *director) inject(f site.Fault) {
 	injector := site.Injector{Cluster: d.cluster, Rand: d.rng, Warn: d.expect}
 	victim, repair := f.Inject(injector)
-	lasts := injector.Duration(false)
+	lasts := injector.Duration(d.held < holdBudget)
 	d.logf("%s (%s)", f.Name, victim)
 	if repair != nil {
+		d.logf("for %v", lasts)
+		d.held += lasts
 		time.Sleep(lasts)
 		repair()
 	}
@@ -66,7 +71,7 @@ func (d *director) revive(victim *site.Client) {
 		victim.Unmount()
 		victim.Mount()
 	}
-	d.must(d.crew.workers[0].judgeEvictions())
+	d.must(d.judgeEvictions())
 	d.evictions.endExcuse(victim.PIDs(site.AnyProcess))
 }
 
@@ -82,10 +87,6 @@ func (d *director) awaitSpace() {
 func (d *director) takeOver(site.Injector) (victim string, repair func()) {
 	d.cluster.AwaitHealthy()
 	c := pick(d.rng, d.cluster.Clients...)
-	if !c.IsCurrent() {
-		d.alone(func() { d.changing = c })
-		defer d.alone(func() { d.changing = nil })
-	}
 	// A takeover gives up, harmlessly, if the mount needs too long to write its data.
 	site.Await(d.t, time.Second, c.TakeOver)
 	return c.Name, nil

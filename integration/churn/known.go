@@ -8,11 +8,7 @@ type knownFailure struct {
 	signature func(finding) bool
 }
 
-var knownFailures = []knownFailure{
-	{"late-reconnect-evicts", onlyVictims, func(f finding) bool {
-		return f.says("evicted: it did not reconnect in time")
-	}},
-}
+var knownFailures []knownFailure
 
 // knownAs returns the name of the known failure that f is, or "".
 func knownAs(f finding) string {

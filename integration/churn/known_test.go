@@ -13,15 +13,7 @@ type example struct {
 	others []func(*finding)
 }
 
-func saying(text string) func(*finding) { return func(f *finding) { f.text = text } }
-
-func but(others ...func(*finding)) []func(*finding) { return others }
-
-var examples = map[string]example{
-	"late-reconnect-evicts": {
-		finding{rule: onlyVictims, text: "evicted: it did not reconnect in time"},
-		but(saying("evicted: it did not answer a revoke"))},
-}
+var examples = map[string]example{}
 
 func TestSignaturesAcceptTheirFaultAndNoSimilarOne(t *testing.T) {
 	for _, known := range knownFailures {
@@ -44,7 +36,9 @@ func TestSignaturesAcceptTheirFaultAndNoSimilarOne(t *testing.T) {
 
 func TestAKnownFailureHidesNoFindingBesideIt(t *testing.T) {
 	w := &world{t: t}
-	known, unknown := examples[knownFailures[0].name].finding, finding{rule: sameTree}
+	defer func(list []knownFailure) { knownFailures = list }(knownFailures)
+	knownFailures = []knownFailure{{"sample", onlyVictims, func(f finding) bool { return f.says("sample") }}}
+	known, unknown := finding{rule: onlyVictims, text: "sample"}, finding{rule: sameTree}
 	if err := w.judge(known); err != nil {
 		t.Errorf("alone: %v", err)
 	}

@@ -37,7 +37,7 @@ func (t *turn) checkCopy(dir string, want filetree.Tree) error {
 	}
 	if want != nil {
 		template := finding{rule: faithfulCopy, where: path.Join(t.home.dir(), dir)}
-		findings = append(findings, t.copyDifferences(got.Sub(dir), want, template)...)
+		findings = append(findings, differences(got.Sub(dir), want, template)...)
 	}
 	if err := t.report(findings...); err != nil {
 		return err
@@ -95,7 +95,7 @@ func restore(t *turn) error {
 		t.restoringFromRoot.Lock()
 		defer t.restoringFromRoot.Unlock()
 	}
-	output, ok, err := t.capstan("snap restore %s%s", t.abs(s.dir, dir), t.skipHidden())
+	output, ok, err := t.capstan("snap restore %s", t.abs(s.dir, dir))
 	switch {
 	case err != nil:
 		return err
@@ -109,14 +109,6 @@ func restore(t *turn) error {
 		return err
 	}
 	return errors.Join(t.checkCopy(dir, want), t.dropFormerState(output))
-}
-
-// skipHidden is the flag with which a copy succeeds although an older mount hides quotas and layouts.
-func (t *turn) skipHidden() string {
-	if t.mount.IsCurrent() {
-		return ""
-	}
-	return " --skip-xattr 'ceph.*.layout,ceph.quota.*'"
 }
 
 func hasQuota(e filetree.Entry) bool { return e.Quota != "" }

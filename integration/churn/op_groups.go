@@ -13,9 +13,6 @@ import (
 
 // snapshotGroup snapshots all homes with one request. Each gets the snapshot, or none does.
 func snapshotGroup(t *turn) error {
-	if !t.mount.IsCurrent() {
-		return errSkipped
-	}
 	name := t.unique("g")
 	var dirs []string
 	for _, h := range t.homes {

@@ -17,7 +17,7 @@ const hoardRounds = 3
 // hoard has a user misuse snapshots in a directory of their own, which the model does not have. They
 // try to keep more than its quota, and to get rid of root's snapshot and schedule. Root then removes it.
 func hoard(t *turn) error {
-	if t.harm.Full || !t.mount.IsCurrent() {
+	if t.harm.Full {
 		return errSkipped
 	}
 	root, dir := t.as(0, t.mount), t.unique(fmt.Sprint("hoard", t.uid))

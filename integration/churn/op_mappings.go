@@ -61,9 +61,6 @@ func storeToMapping(t *turn) error {
 
 // busyMapping has root take a snapshot, on any mount, while the owner keeps storing to a mapping.
 func busyMapping(t *turn) error {
-	if !t.mount.IsCurrent() { // a mount of 0.3.0 lets the stores go on
-		return errSkipped
-	}
 	name, size, err := t.mapFile(objectBytes / 2)
 	if err != nil {
 		return err
@@ -120,7 +117,7 @@ func (t *turn) checkBusySnapshot(s busySnapshot) error {
 		e.Data = filetree.Encode(data)
 		want[name] = e
 	}
-	findings := t.copyDifferences(got, want, finding{rule: faithfulCopy, facts: inSnapshot, where: dir})
+	findings := differences(got, want, finding{rule: faithfulCopy, facts: inSnapshot, where: dir})
 	if len(findings) == 0 && !isInstant(stamps, s.first, s.last) {
 		text := fmt.Sprintf("the pages show the rounds %v, of %d to %d", slices.Compact(stamps), s.first, s.last)
 		findings = append(findings, finding{rule: oneInstant, where: path.Join(dir, mapped), text: text})

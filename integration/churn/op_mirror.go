@@ -15,7 +15,7 @@ func (w *world) mirrorTarget() string { return path.Join(w.standby.Dir, "mnt", h
 
 // mirror runs a round to the second cluster, and compares its snapshot there with the model.
 func mirror(t *turn) error {
-	output, ok, err := t.capstan("mirror %s %s --json%s", t.abs(homesDir), t.mirrorTarget(), t.skipHidden())
+	output, ok, err := t.capstan("mirror %s %s --json", t.abs(homesDir), t.mirrorTarget())
 	if err != nil || !ok && t.outOfSpace(output) {
 		return err
 	}

@@ -18,7 +18,7 @@ func undelete(t *turn) error {
 		return err
 	}
 	unprivileged := ownsAll(before.Sub(path.Dir(name)), t.uid) && int(before[name].GID) == t.uid
-	if !unprivileged || t.harm.Full || !t.mount.IsCurrent() || len(before.Paths(hasQuota)) > 0 {
+	if !unprivileged || t.harm.Full || len(before.Paths(hasQuota)) > 0 {
 		return errSkipped
 	}
 	snapshot, root := path.Join(t.home.dir(), ".snap", t.unique("u")), t.as(0, t.mount)

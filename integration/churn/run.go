@@ -2,15 +2,17 @@ package churn
 
 import (
 	"math/rand/v2"
+	"os"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/integration/internal/absence"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
-// faultsPerRun is how many of the kinds of fault one seed injects.
-const faultsPerRun = 5
+// faultsPerRun is how many of the single faults one seed injects.
+const faultsPerRun = 3
 
 // run tests one seed, and returns the names of the known failures that it met. The seed decides the
 // faults and the workers' choices, but not how they interleave.
@@ -24,9 +26,7 @@ func run(t *testing.T, seed uint64) []string {
 	d := &director{world: w, rng: rand.New(rand.NewPCG(seed, 0)), crew: startCrew(w, seed)}
 	d.crew.awaitOperations(12)
 
-	kinds := slices.Clone(site.Faults)
-	shuffle(d.rng, kinds)
-	events := append(kinds[:faultsPerRun],
+	events := append(d.drawFaults(seed),
 		site.Fault{Name: "takeover", Inject: d.takeOver},
 		site.Fault{Name: "full-cluster", Inject: d.fillCluster})
 	if site.Encrypts(seed) {
@@ -57,6 +57,21 @@ type director struct {
 	*world
 	rng  *rand.Rand
 	crew *crew
+	held time.Duration // the sum of the faults' durations
+}
+
+// drawFaults returns single faults, a pair and an absence, or else those that $FAULTS names.
+func (d *director) drawFaults(seed uint64) []site.Fault {
+	if os.Getenv("FAULTS") != "" {
+		return absence.Chosen(d.t)
+	}
+	kinds := slices.Clone(site.Faults)
+	shuffle(d.rng, kinds)
+	away := pick(d.rng, absence.Faults...)
+	if seed%100 == 0 {
+		away = absence.Expiry
+	}
+	return append(kinds[:faultsPerRun], site.Pair, away)
 }
 
 func (d *director) logf(format string, args ...any) {

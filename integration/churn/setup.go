@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/absence"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/integration/leash"
 )
@@ -27,7 +28,8 @@ const (
 // A long revoke_deadline keeps a mount that gets no CPU from being evicted.
 var settings = fmt.Sprintf(`object_size = %d
 ec_after = "500ms"
-revoke_deadline = "2m"`, objectBytes)
+revoke_deadline = "2m"
+%s`, objectBytes, absence.Settings)
 
 // fewPGs keeps the pools from growing with the servers. Idle PGs cost CPU time.
 const fewPGs = "capstan pool set data pg_num 32 && capstan pool set meta pg_num 8"

@@ -41,26 +41,21 @@ func (wk *worker) choose() operation {
 
 // operate runs an operation, and explains its failure.
 func (wk *worker) operate(op operation) (ran bool, err error) {
-	resyncs, err := wk.performUnderGate(op)
+	err = wk.performUnderGate(op)
 	if err == nil || errors.Is(err, errSkipped) {
 		return err == nil, nil
 	}
-	failure := fmt.Errorf("%w\nthe last calls in %s:\n%s", err, wk.home.dir(), wk.history.last(25))
-	if _, brokenRule := errors.AsType[finding](err); !brokenRule {
-		return false, failure
-	}
-	return false, wk.unlessEvicted(failure, resyncs)
+	return false, fmt.Errorf("%w\nthe last calls in %s:\n%s", err, wk.home.dir(), wk.history.last(25))
 }
 
-// performUnderGate also returns the count of resyncs at its start.
-func (wk *worker) performUnderGate(op operation) (resyncs int, err error) {
+func (wk *worker) performUnderGate(op operation) error {
 	lock := wk.gate.RLocker()
 	if op.scope == allHomes {
 		lock = &wk.gate
 	}
 	lock.Lock()
 	defer lock.Unlock()
-	return wk.resyncs, wk.perform(op)
+	return wk.perform(op)
 }
 
 // perform chooses the mount and the caller. The gate must be held.
@@ -85,7 +80,7 @@ func (wk *worker) perform(op operation) error {
 // soundMount returns a mount that is not the victim of a fault, and none of those given.
 func (wk *worker) soundMount(except ...*site.Client) *site.Client {
 	unfit := func(c *site.Client) bool {
-		return c == wk.harm.Victim || c == wk.changing || slices.Contains(except, c)
+		return c == wk.harm.Victim || slices.Contains(except, c)
 	}
 	return pick(wk.rng, slices.DeleteFunc(slices.Clone(wk.cluster.Clients), unfit)...)
 }

@@ -32,12 +32,9 @@ type world struct {
 
 	// gate is held by every operation: shared by most, and exclusively by those that run alone. The
 	// fields below change only under the exclusive lock, so they are constant for any one operation.
-	gate sync.RWMutex
-	harm site.Harm
-	// changing is a mount of 0.3.0 that is being taken over. That makes its inodes in snapshots stale, so only plain calls use it.
-	changing        *site.Client
+	gate            sync.RWMutex
+	harm            site.Harm
 	evictions       evictions
-	resyncs         int      // after evictions
 	destroyed       bool     // more than the redundancy covers
 	rootSnapshots   []string // of the directory of all homes
 	mirrorSnapshots bool     // users have some in the mirror's target

@@ -2,74 +2,25 @@ package faults
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
-	"net"
-	"os"
-	"os/exec"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
-// The test opens no file on a mount itself. Its children would inherit the descriptor until their
-// exec, and closing it there blocks while the mount does. An agent process makes the calls instead.
-
-const agentArg = "agent"
-
-func serveAgent(mountpoint string) error {
-	conn, err := net.FileConn(os.Stdin)
-	if err := cmp.Or(err, os.Chdir(mountpoint)); err != nil {
-		return err
-	}
-	return sys.Kernel{}.Serve(conn)
-}
-
-// agent is an application on a mount. Its paths are relative to the mountpoint.
-type agent struct {
-	remote  sys.Agent
-	process *os.Process
-}
+// agent has the calls that the checkers make.
+type agent struct{ *site.Agent }
 
 func startAgent(t *testing.T, mountpoint string) *agent {
-	t.Helper()
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	must(t, err)
-	ours, theirs := os.NewFile(uintptr(pair[0]), "agent"), os.NewFile(uintptr(pair[1]), "agent")
-	cmd := exec.Command("/proc/self/exe", agentArg, mountpoint)
-	cmd.Stdin, cmd.Stderr = theirs, os.Stderr
-	conn, err := net.FileConn(ours)
-	must(t, errors.Join(err, cmd.Start(), ours.Close(), theirs.Close()))
-	go func() { _ = cmd.Wait() }() // its callers learn of its end
-	a := &agent{sys.NewAgent(conn), cmd.Process}
-	t.Cleanup(a.kill)
-	return a
-}
-
-// kill does not wait, since the process may be blocked on its mount.
-func (a *agent) kill() {
-	_ = a.process.Kill() // it may have ended already
-	_ = a.remote.Close()
-}
-
-func (a *agent) call(c sys.Call) (r sys.Result, err error) {
-	if c.Verb == sys.Open {
-		c.FD = unix.AT_FDCWD
-	}
-	if err = a.remote.Do(c, &r); err == nil && r.Errno != 0 {
-		err = r.Errno
-	}
-	if err != nil {
-		err = fmt.Errorf("%s %s: %w", c.Verb, c.Path, err)
-	}
-	return r, err
+	return &agent{site.StartAgent(t, mountpoint)}
 }
 
 func (a *agent) do(c sys.Call) error {
-	_, err := a.call(c)
+	_, err := a.Call(c)
 	return err
 }
 
@@ -87,7 +38,7 @@ type file struct {
 }
 
 func (a *agent) open(path string, flags int) (file, error) {
-	r, err := a.call(sys.Call{Verb: sys.Open, Path: path, N: flags})
+	r, err := a.Call(sys.Call{Verb: sys.Open, Path: path, N: flags})
 	return file{a, path, r.N}, err
 }
 
@@ -107,13 +58,13 @@ func (f file) do(v sys.Verb, n int) error {
 func (f file) sync() error { return f.do(sys.Fsync, 0) }
 
 func (f file) readAt(off int64, n int) ([]byte, error) {
-	r, err := f.a.call(sys.Call{Verb: sys.Pread, Path: f.path, FD: f.fd, Off: off, N: n})
+	r, err := f.a.Call(sys.Call{Verb: sys.Pread, Path: f.path, FD: f.fd, Off: off, N: n})
 	return r.Data, err
 }
 
 func (f file) writeAt(off int64, data []byte) error {
 	for len(data) > 0 {
-		r, err := f.a.call(sys.Call{Verb: sys.Pwrite, Path: f.path, FD: f.fd, Off: off, Data: data})
+		r, err := f.a.Call(sys.Call{Verb: sys.Pwrite, Path: f.path, FD: f.fd, Off: off, Data: data})
 		if err != nil {
 			return err
 		}

@@ -35,7 +35,7 @@ func (c *client) mount() {
 
 // remount leaves the client with empty caches.
 func (c *client) remount() {
-	c.kill()
+	c.Kill()
 	c.Unmount()
 	c.mount()
 }

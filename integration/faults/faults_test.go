@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"regexp"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/integration/internal/absence"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
@@ -33,16 +33,16 @@ func (c cycle) expect(harm site.Harm) {
 
 func (c cycle) allow(excuse func(*client, error) bool) { c.locked(func() { c.excuse = excuse }) }
 
-func (c cycle) run(n int, f site.Fault, long bool) {
+func (c cycle) run(n int, f site.Fault) {
 	began := time.Now()
 	victim, repair := f.Inject(c.injector())
-	lasts := c.injector().Duration(long)
+	lasts := c.injector().Duration(true)
+	what := fmt.Sprintf("%s cycle %d: %s (%s)", began.Format("15:04:05.000"), n, f.Name, victim)
 	if repair == nil {
-		lasts = 0
-	}
-	c.t.Logf("%s cycle %d: %s (%s) for %.1f s", began.Format("15:04:05.000"), n, f.Name, victim, lasts.Seconds())
-	time.Sleep(lasts)
-	if repair != nil {
+		c.t.Log(what)
+	} else {
+		c.t.Logf("%s for %.1f s", what, lasts.Seconds())
+		time.Sleep(lasts)
 		repair()
 	}
 	c.awaitProgress()
@@ -58,15 +58,11 @@ func (c cycle) run(n int, f site.Fault, long bool) {
 // TestFaults injects each kind of site.Fault in turn, in an order and with victims that the seed decides.
 func TestFaults(t *testing.T) {
 	onRequest(t, "faults")
-	only, err := regexp.Compile(os.Getenv("FAULTS"))
-	must(t, err)
-	kinds := slices.DeleteFunc(slices.Clone(site.Faults), func(f site.Fault) bool { return !only.MatchString(f.Name) })
-	if len(kinds) == 0 {
-		t.Fatalf("FAULTS=%q matches no fault", only)
-	}
+	only := os.Getenv("FAULTS")
+	kinds := absence.Chosen(t)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()
-		checkWhy(t, uint64(site.Number(t, "SEED", int(time.Now().Unix()))), kinds)
+		checkWhy(t, uint64(site.Number(t, "SEED", int(time.Now().Unix()))), site.Chosen(t, site.Faults...))
 	})
 	t.Run("snapshots", func(t *testing.T) {
 		t.Parallel()
@@ -111,8 +107,12 @@ var (
 	compressedShards = atRest{encodes: true, compresses: true}
 )
 
+// expiryCycles is the shortest run that, with every fifth seed, spends five minutes on absence.Expiry.
+const expiryCycles = 30
+
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
-	cl := newCluster(t, "-o restart", site.Options{Disks: true, Ranks: 1 + int(seed%2), Limit: time.Duration(5+cycles) * time.Minute})
+	cl := newCluster(t, "-o restart", site.Options{Disks: true, Ranks: 1 + int(seed%2), Settings: absence.Settings,
+		Limit: time.Duration(20+2*cycles) * time.Minute})
 	if pool != replicated {
 		cl.Admin.Must("capstan config set ec_after 1ms")
 		defer func() { t.Log(cl.Admin.Must("capstan df")) }()
@@ -129,7 +129,10 @@ func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool a
 		if n%len(kinds) == 0 {
 			c.rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 		}
-		c.run(n+1, kinds[n%len(kinds)], n >= len(kinds))
+		c.run(n+1, kinds[n%len(kinds)])
+	}
+	if cycles >= expiryCycles && seed%5 == 0 {
+		c.run(cycles+1, absence.Expiry)
 	}
 	c.finish()
 	verifyResting()

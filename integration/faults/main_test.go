@@ -1,25 +1,14 @@
 package faults
 
 import (
-	"fmt"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
-	"github.com/capstan-fs/capstan/integration/leash"
 )
 
-func TestMain(m *testing.M) {
-	if len(os.Args) == 3 && os.Args[1] == agentArg {
-		if err := serveAgent(os.Args[2]); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
-	leash.Main(m)
-}
+func TestMain(m *testing.M) { site.Main(m) }
 
 // onRequest skips a test that make has not asked for.
 func onRequest(t *testing.T, target string) {

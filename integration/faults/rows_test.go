@@ -133,7 +133,7 @@ func killMount(b *bench) time.Duration {
 
 	began := time.Now()
 	victim.Signal(site.MountProcess, syscall.SIGKILL)
-	victim.kill()
+	victim.Kill()
 	must(b.t, peer.with(path, unix.O_RDWR, flock))
 	must(b.t, verifyFile(peer.agent, path))
 	took := time.Since(began)

@@ -46,6 +46,9 @@ func TestEveryFaultHasADiagnosis(t *testing.T) {
 // There is no standby and nothing restarts a process, so the result does not depend on speed.
 func checkWhy(t *testing.T, seed uint64, kinds []site.Fault) {
 	TestEveryFaultHasADiagnosis(t)
+	if len(kinds) == 0 {
+		t.Skip("FAULTS matches no single fault")
+	}
 	t.Logf("to repeat: make faults SEED=%d", seed)
 	cl := newCluster(t, "", site.Options{Disks: true, Ranks: 3, Limit: time.Duration(5+len(kinds)) * time.Minute})
 	c := cycle{&checkers{workload: newWorkload(t, seed, 0), cluster: cl}, rand.New(rand.NewPCG(seed, 0))}

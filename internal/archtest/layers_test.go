@@ -79,7 +79,7 @@ func mayImport(from, to string) bool {
 	oneOf := func(names ...string) bool { return slices.Contains(names, to) }
 	switch {
 	case target == testkit:
-		return false
+		return strings.HasPrefix(from, "integration/internal/") // only tests use those
 	case source == top || from == "internal/testkit/clustertest": // it assembles a whole cluster
 		return true
 	case target == top:

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/testkit/witness"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// timeouts are the reconnect window, revoke_deadline, session_validity, the life of a silent stream,
-// and the life of a silent session.
-var timeouts = []time.Duration{3 * time.Second, 10 * time.Second, 15 * time.Second, streamTimeout, 300 * time.Second}
+// settleTime is how long the old files rest.
+const settleTime = 2 * time.Second
 
 // busyLimit is how long a rank waits for a writer that renews its session.
 const busyLimit = 5 * time.Minute
@@ -43,23 +43,15 @@ const (
 	rolling    serverFault = "roll" // the journal forgets what it had
 )
 
-// visit is what another client does meanwhile in one of the writer's directories.
-type visit string
-
-const (
-	noVisit   visit = "alone"
-	reading   visit = "read"
-	snapshots visit = "snapshot"
-)
-
 // absence is a fault of a client that writes, and what happens while it lasts.
 type absence struct {
-	client  clientFault
-	lasts   time.Duration
-	servers []serverFault
-	visit   visit
-	aged    bool // the writer's older files have left the journal
-	cold    bool // the rank has restarted since they were written, with an empty cache
+	client     clientFault
+	lasts      time.Duration
+	servers    []serverFault
+	visit      witness.Visit
+	visitAfter time.Duration
+	aged       bool // the writer's older files have left the journal
+	cold       bool // the rank has restarted since they were written, with an empty cache
 }
 
 func (a absence) String() string {
@@ -76,20 +68,20 @@ func (a absence) String() string {
 	return text
 }
 
-// mayLose reports whether the visitor may cost the writer what it had not synced in the visited directory.
-func (a absence) mayLose() bool {
-	waitedFor := (a.client == cutFromOSD || a.client == cutFromOSDs) && a.lasts < busyLimit-streamTimeout
-	return a.visit != noVisit && !waitedFor
+// waitedFor reports whether the writer renews its session, and is back before a visitor's wait ends.
+func (a absence) waitedFor() bool {
+	return (a.client == cutFromOSD || a.client == cutFromOSDs) && a.lasts < busyLimit-streamTimeout
 }
 
 func drawAbsence(rng *rand.Rand) absence {
 	a := absence{
 		client: pick(rng, []clientFault{cutOff, cutOff, cutFromOSD, cutFromOSDs, cutFromRanks, cutFromMon, switchFails, crashes, crashes}),
-		lasts:  (pick(rng, timeouts) - 2500*time.Millisecond + upTo(rng, 6*time.Second)).Round(time.Millisecond),
-		visit:  pick(rng, []visit{noVisit, reading, snapshots}),
+		lasts:  witness.Around(rng, append([]time.Duration{witness.SessionExpiry}, witness.ShortTimeouts...)...),
+		visit:  pick(rng, []witness.Visit{witness.NoVisit, witness.Read, witness.Snapshot, witness.Change}),
 		cold:   rng.IntN(3) == 0,
 		aged:   rng.IntN(2) == 0,
 	}
+	a.visitAfter = upTo(rng, pick(rng, []time.Duration{time.Second, a.lasts}))
 	for range rng.IntN(4) {
 		a.servers = append(a.servers, pick(rng, []serverFault{failover, failover, migration, osdRestart, blackout, rolling}))
 	}
@@ -98,15 +90,17 @@ func drawAbsence(rng *rand.Rand) absence {
 
 func TestAbsences(t *testing.T) {
 	for _, a := range []absence{
-		{client: cutOff, lasts: 17 * time.Second, visit: noVisit},
-		{client: switchFails, lasts: 12 * time.Second, visit: noVisit},
-		{client: crashes, lasts: 20 * time.Second, visit: noVisit, servers: []serverFault{failover}, aged: true},
-		{client: cutOff, lasts: 9 * time.Second, visit: noVisit, servers: []serverFault{failover}, aged: true},
-		{client: cutOff, lasts: time.Minute, visit: noVisit, servers: []serverFault{failover, migration, failover}},
-		{client: cutFromOSDs, lasts: 30 * time.Second, visit: reading},
-		{client: cutOff, lasts: 25 * time.Second, visit: reading},
-		{client: cutOff, lasts: 25 * time.Second, visit: snapshots},
-		{client: cutOff, lasts: 305 * time.Second, visit: noVisit},
+		{client: cutOff, lasts: 17 * time.Second, visit: witness.NoVisit},
+		{client: switchFails, lasts: 12 * time.Second, visit: witness.NoVisit},
+		{client: crashes, lasts: 20 * time.Second, visit: witness.NoVisit, servers: []serverFault{failover}, aged: true},
+		{client: cutOff, lasts: 9 * time.Second, visit: witness.NoVisit, servers: []serverFault{failover}, aged: true},
+		{client: cutOff, lasts: time.Minute, visit: witness.NoVisit, servers: []serverFault{failover, migration, failover}},
+		{client: cutFromOSDs, lasts: 30 * time.Second, visit: witness.Read},
+		{client: cutOff, lasts: 25 * time.Second, visit: witness.Read},
+		{client: cutOff, lasts: 25 * time.Second, visit: witness.Snapshot},
+		{client: cutOff, lasts: 25 * time.Second, visit: witness.Change},
+		{client: cutOff, lasts: 40 * time.Second, visit: witness.Snapshot, visitAfter: 30 * time.Second, servers: []serverFault{failover}},
+		{client: cutOff, lasts: 305 * time.Second, visit: witness.NoVisit},
 	} {
 		t.Run(a.String(), func(t *testing.T) { a.run(t, rand.New(rand.NewPCG(1, 0))) })
 	}
@@ -125,7 +119,7 @@ func TestDrawnAbsences(t *testing.T) {
 func (a absence) run(t *testing.T, rng *rand.Rand) {
 	warm := !a.aged && !a.cold && rng.IntN(2) == 0
 	configure := func(cfg *mdsserver.Config) {
-		cfg.RecoveryBudget = time.Second // for a journal of less than journalBytes
+		cfg.RecoveryBudget = time.Second // for a journal that is quick to roll
 		cfg.StandbyReplay = warm
 	}
 	simulateConfigured(t, configure, func(c *cluster) {
@@ -142,9 +136,8 @@ type scene struct {
 	absence
 	rng                       *rand.Rand
 	writer, visitor, operator *user
-	folders                   []*folder // the visitor uses only the first
-	rank                      wire.Rank // of the folders
-	fillers                   int
+	files                     *witness.Files
+	rank                      wire.Rank // of the files
 }
 
 func (s *scene) prepare() {
@@ -157,37 +150,19 @@ func (s *scene) prepare() {
 	s.visitor = s.mount()
 	s.operator = s.mount()
 	s.must(errors.Join(s.operator.mkdir("w"), s.operator.mkdir("w/filler")))
-	for _, use := range []firstUse{readFirst, statFirst, snapshotFirst, appendFirst} {
-		s.folders = append(s.folders, newFolder(s.writer, use))
-	}
+	var err error
+	s.files, err = witness.Write(mountOf{s.writer}, "w")
+	s.must(err)
 	time.Sleep(settleTime)
 	if s.aged {
-		s.must(s.rollJournal())
+		s.inject(rolling)
 	}
 	if s.cold {
 		s.inject(failover)
 	}
 	s.must(s.operator.mkdir("w/other")) // so the writer has no delegation above its folders
-	for _, d := range s.folders {
-		d.resume()
-	}
+	s.must(s.files.Resume())
 	time.Sleep(upTo(s.rng, 50*time.Millisecond))
-}
-
-const journalBytes = 5 << 20
-
-// rollJournal pushes all else out of the journal of the folders' rank.
-func (s *scene) rollJournal() error {
-	value := string(make([]byte, 60_000))
-	for range journalBytes / len(value) {
-		s.fillers++
-		name := fmt.Sprint("w/filler/", s.fillers)
-		if err := errors.Join(s.operator.mkdir(name), s.operator.setxattr(name, "user.filler", value)); err != nil {
-			return err
-		}
-	}
-	time.Sleep(time.Second)
-	return s.operator.sync()
 }
 
 func (s *scene) play() {
@@ -199,27 +174,34 @@ func (s *scene) play() {
 		time.Sleep(s.lasts)
 		s.setAway(osd, false)
 	})
-	// The large logs come first: behind any other change, an fsync waits for the rank.
-	for _, d := range s.folders {
-		startJobs(&work, d.records[:1])
-	}
-	time.Sleep(10 * time.Millisecond)
-	for _, d := range s.folders {
-		startJobs(&work, d.records[1:])
-	}
+	s.files.Work(&work, 10*time.Millisecond)
 	time.Sleep(200 * time.Millisecond)
 	if s.client == crashes {
 		s.writer.kill()
 	}
-	delay := upTo(s.rng, s.lasts/8)
 	work.Go(func() {
-		time.Sleep(delay)
-		s.folders[0].receive(s.visitor, s.visit)
+		time.Sleep(s.visitAfter)
+		s.files.Receive(mountOf{s.visitor}, s.visit)
 	})
 	for _, f := range s.servers {
 		s.inject(f)
 		time.Sleep(s.lasts / time.Duration(len(s.servers)))
 	}
+}
+
+func (s *scene) judge() {
+	fate := witness.Fate{Crashed: s.client == crashes, WaitedFor: s.waitedFor()}
+	if !fate.Crashed {
+		err := s.writer.sync()
+		time.Sleep(10 * time.Second) // its report reaches the monitors
+		for _, l := range s.writer.Losses().Losses {
+			fate.Losses = append(fate.Losses, witness.Loss{Path: l.Path, What: l.What, Cause: l.Cause})
+		}
+		if fate.Losses == nil {
+			s.must(err)
+		}
+	}
+	s.must(errors.Join(s.files.Judge(mountOf{s.mount()}, fate), fate.CheckEvents(string(s.command("events", "{}")))))
 }
 
 func (s *scene) setAway(osd string, away bool) {
@@ -253,7 +235,8 @@ func (s *scene) inject(f serverFault) {
 	case blackout:
 		s.restartTogether(daemons...)
 	case rolling:
-		s.must(s.rollJournal())
+		s.must(witness.RollJournal(mountOf{s.operator}, "w/filler"))
+		time.Sleep(time.Second) // the rank trims its journal
 	}
 }
 

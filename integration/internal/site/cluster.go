@@ -25,6 +25,7 @@ type Cluster struct {
 	Ranks   int
 
 	t      *testing.T
+	guest  *Client
 	join   string // the command that gives a host its key
 	secret string // of the servers; empty: they are not encrypted
 }
@@ -92,13 +93,33 @@ func (c *Cluster) AddServer(o Options) {
 
 // AddClient joins a host and mounts with program, which is "capstan" or the path of a release.
 func (c *Cluster) AddClient(program, mountFlags string) *Client {
-	node := c.LAN.Add(fmt.Sprint("client", len(c.Clients)+1))
-	client := &Client{Host: Host{node, c.t}, program: program, flags: mountFlags}
+	client := c.joinClient(fmt.Sprint("client", len(c.Clients)+1), program, mountFlags)
 	c.Clients = append(c.Clients, client)
-	client.Must(c.join + " --client")
 	client.Mount()
 	return client
 }
+
+// Guest names the host of MountGuest.
+const Guest = "guest"
+
+// MountGuest mounts on a host that is not among Clients, so that no other fault or workload picks it.
+// The caller unmounts it.
+func (c *Cluster) MountGuest() *Client {
+	if c.guest == nil {
+		c.guest = c.joinClient(Guest, "capstan", "")
+	}
+	c.guest.Mount()
+	return c.guest
+}
+
+func (c *Cluster) joinClient(name, program, mountFlags string) *Client {
+	client := &Client{Host: Host{c.LAN.Add(name), c.t}, program: program, flags: mountFlags}
+	client.Must(c.join + " --client")
+	return client
+}
+
+// T returns the test that the cluster belongs to.
+func (c *Cluster) T() *testing.T { return c.t }
 
 // Isolate cuts a host off from all others.
 func (c *Cluster) Isolate(h Host) (heal func()) {
@@ -120,5 +141,8 @@ func (c *Cluster) saveLogs() {
 	}
 	for _, cl := range c.Clients {
 		save(cl.Host)
+	}
+	if c.guest != nil {
+		save(c.guest.Host)
 	}
 }

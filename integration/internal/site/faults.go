@@ -1,13 +1,19 @@
 package site
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"regexp"
 	"slices"
+	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit/witness"
 )
 
 // Injector chooses the victims of faults.
@@ -50,7 +56,7 @@ var Faults = []Fault{
 	}},
 	{"partition", func(c Injector) (string, func()) {
 		s := c.server()
-		if other := c.other(s); c.Rand.IntN(2) == 0 {
+		if other := c.Other(s); c.Rand.IntN(2) == 0 {
 			c.Cluster.LAN.Partition(harness.Path{From: s.Node, To: other.Node}, harness.Path{From: other.Node, To: s.Node})
 			return s.Name + " from " + other.Name, c.Cluster.LAN.Heal
 		}
@@ -58,7 +64,7 @@ var Faults = []Fault{
 	}},
 	{"one-way", func(c Injector) (string, func()) {
 		s := c.server()
-		p := pick(c, harness.Path{From: s.Node}, harness.Path{To: s.Node}, harness.Path{From: s.Node, To: c.other(s).Node})
+		p := pick(c, harness.Path{From: s.Node}, harness.Path{To: s.Node}, harness.Path{From: s.Node, To: c.Other(s).Node})
 		c.Cluster.LAN.Partition(p)
 		return nameOf(p.From) + " to " + nameOf(p.To), c.Cluster.LAN.Heal
 	}},
@@ -81,6 +87,36 @@ var Faults = []Fault{
 	{"blackout", func(c Injector) (string, func()) { return "all servers", c.powerOff(c.Cluster.Servers...) }},
 }
 
+// Pair is a fault of a client, and one of a server while it lasts. The second is none that sets a
+// partition, which would replace that of the first.
+var Pair = Fault{"pair", func(c Injector) (string, func()) {
+	names := []string{
+		pick(c, "cut-client", "cut-client", "kill-mount"),
+		pick(c, "kill-mds", "kill-mds", "kill-osd", "kill-monitor", "stop-server", "pause-server"),
+	}
+	var victims []string
+	var repairs []func()
+	for _, name := range names {
+		victim, repair := Faults[slices.IndexFunc(Faults, func(f Fault) bool { return f.Name == name })].Inject(c)
+		victims = append(victims, name+" "+victim)
+		if repair != nil {
+			repairs = append(repairs, repair)
+		}
+	}
+	return strings.Join(victims, " and "), func() {
+		for _, repair := range repairs {
+			repair()
+		}
+	}
+}}
+
+// Chosen returns the kinds whose names match $FAULTS.
+func Chosen(t *testing.T, kinds ...Fault) []Fault {
+	only, err := regexp.Compile(os.Getenv("FAULTS"))
+	must(t, err)
+	return slices.DeleteFunc(slices.Clone(kinds), func(f Fault) bool { return !only.MatchString(f.Name) })
+}
+
 func pick[T any](c Injector, among ...T) T { return among[c.Rand.IntN(len(among))] }
 
 func nameOf(h *harness.Node) string {
@@ -92,7 +128,8 @@ func nameOf(h *harness.Node) string {
 
 func (c Injector) server() *Server { return pick(c, c.Cluster.Servers...) }
 
-func (c Injector) other(s *Server) *Server {
+// Other picks another server.
+func (c Injector) Other(s *Server) *Server {
 	return pick(c, slices.DeleteFunc(slices.Clone(c.Cluster.Servers), func(o *Server) bool { return o == s })...)
 }
 
@@ -141,15 +178,24 @@ func (c Injector) powerOff(servers ...*Server) (powerOn func()) {
 	}
 }
 
-// Duration says how long a fault lasts. It is mostly short, often longer than the daemons' leases,
-// and with long now and then longer than revoke_deadline.
+// Duration says how long a fault lasts. It is often too short for any timeout, and otherwise near the
+// daemons' leases. With long, every third one is near a timeout of the sessions.
 func (c Injector) Duration(long bool) time.Duration {
-	from, spread := 200*time.Millisecond, 1500*time.Millisecond
-	switch n := c.Rand.IntN(16); {
+	switch n := c.Rand.IntN(3); {
 	case n == 0 && long:
-		from = 11 * time.Second
-	case n < 7:
-		from = 3500 * time.Millisecond
+		return c.Around(witness.RevokeDeadline, witness.SessionValidity, witness.StreamTimeout)
+	case n == 1:
+		return c.Around(witness.ReconnectWindow)
 	}
-	return from + time.Duration(c.Rand.Int64N(int64(spread)))
+	return c.unlessSet(time.Duration(200+c.Rand.IntN(1500)) * time.Millisecond)
+}
+
+// Around draws a duration on either side of one of the timeouts.
+func (c Injector) Around(timeouts ...time.Duration) time.Duration {
+	return c.unlessSet(witness.Around(c.Rand, timeouts...))
+}
+
+// unlessSet lets $LASTS, in seconds, override a duration.
+func (c Injector) unlessSet(drawn time.Duration) time.Duration {
+	return cmp.Or(time.Duration(Number(c.Cluster.t, "LASTS", 0))*time.Second, drawn)
 }

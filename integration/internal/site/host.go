@@ -113,9 +113,6 @@ type Client struct {
 	flags   string
 }
 
-// IsCurrent reports whether it runs the program under test, and no earlier release.
-func (c *Client) IsCurrent() bool { return c.program == "capstan" }
-
 // Mountpoint is an absolute path, which is valid on every host.
 func (c *Client) Mountpoint() string { return filepath.Join(c.Dir, "mnt") }
 

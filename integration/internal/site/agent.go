@@ -1,0 +1,81 @@
+package site
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/sys"
+	"github.com/capstan-fs/capstan/integration/leash"
+)
+
+// The test opens no file on a mount itself. Its children would inherit the descriptor until their
+// exec, and closing it there blocks while the mount does. An agent process makes the calls instead.
+
+const agentArg = "agent"
+
+// Main is the TestMain of a package that starts agents.
+func Main(m *testing.M) {
+	if len(os.Args) != 3 || os.Args[1] != agentArg {
+		leash.Main(m)
+	} else if err := serveAgent(os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func serveAgent(mountpoint string) error {
+	conn, err := net.FileConn(os.Stdin)
+	if err := cmp.Or(err, os.Chdir(mountpoint)); err != nil {
+		return err
+	}
+	return sys.Kernel{}.Serve(conn)
+}
+
+// Agent is an application on a mount. Its paths are relative to the mountpoint.
+type Agent struct {
+	remote  sys.Agent
+	process *os.Process
+}
+
+// StartAgent starts one that ends with the test.
+func StartAgent(t *testing.T, mountpoint string) *Agent {
+	t.Helper()
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	must(t, err)
+	ours, theirs := os.NewFile(uintptr(pair[0]), "agent"), os.NewFile(uintptr(pair[1]), "agent")
+	cmd := exec.Command("/proc/self/exe", agentArg, mountpoint)
+	cmd.Stdin, cmd.Stderr = theirs, os.Stderr
+	conn, err := net.FileConn(ours)
+	must(t, errors.Join(err, cmd.Start(), ours.Close(), theirs.Close()))
+	go func() { _ = cmd.Wait() }() // its callers learn of its end
+	a := &Agent{sys.NewAgent(conn), cmd.Process}
+	t.Cleanup(a.Kill)
+	return a
+}
+
+// Kill does not wait, since the process may be blocked on its mount.
+func (a *Agent) Kill() {
+	_ = a.process.Kill() // it may have ended already
+	_ = a.remote.Close()
+}
+
+// Call makes a system call, and returns its errno as an error. Any goroutine may use it.
+func (a *Agent) Call(c sys.Call) (r sys.Result, err error) {
+	if c.Verb == sys.Open {
+		c.FD = unix.AT_FDCWD
+	}
+	if err = a.remote.Do(c, &r); err == nil && r.Errno != 0 {
+		err = r.Errno
+	}
+	if err != nil {
+		err = fmt.Errorf("%s %s: %w", c.Verb, c.Path, err)
+	}
+	return r, err
+}
