@@ -65,6 +65,7 @@ func mustOpenRead(t *testing.T, name string) *os.File {
 func TestEvictedMountWritesBackAndListsTheRest(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
 	a, b := c.Mount("--dirty-expire", "1m"), c.Mount()
+	says(t, c, []string{`"losses": []`}, "lost", "--json", a)
 	if out := c.Must("lost", a); out != "nothing was lost\n" {
 		t.Errorf("a new mount lists %q", out)
 	}

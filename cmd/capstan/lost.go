@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -40,8 +39,7 @@ the one who runs the mount see only their own losses.`,
 				return fmt.Errorf("%s: %w", m.Point, err)
 			}
 			if asJSON {
-				v, err := json.Marshal(report)
-				return errors.Join(err, printJSON(cmd, v))
+				return printJSON(cmd, report)
 			}
 			return printLosses(cmd, top, report)
 		}}
