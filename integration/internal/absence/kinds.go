@@ -80,9 +80,9 @@ func visited(t *trial) {
 func crash(t *trial) {
 	t.note("crashes with every MDS")
 	t.resume()
-	time.Sleep(headStart) // the journal gets the recent creates, for which an fsync would wait
+	t.must(t.writer.Sync()) // or an fsync would wait for the recent creates
 	t.signalEveryMDS(syscall.SIGSTOP)
-	t.work()
+	t.files.Work(&t.jobs, time.Second) // ample for the logs, and less than the ranks' leases
 	t.writer.host.Signal(site.AnyProcess, syscall.SIGSTOP) // its guard must not report the crash
 	t.writer.host.Signal(site.AnyProcess, syscall.SIGKILL)
 	t.signalEveryMDS(syscall.SIGKILL)
