@@ -82,7 +82,7 @@ func crash(t *trial) {
 	t.resume()
 	t.must(t.writer.Sync()) // or an fsync would wait for the recent creates
 	t.signalEveryMDS(syscall.SIGSTOP)
-	t.files.Work(&t.jobs, time.Second) // ample for the logs, and less than the ranks' leases
+	t.work(time.Second)                                    // ample for the logs, and less than the ranks' leases
 	t.writer.host.Signal(site.AnyProcess, syscall.SIGSTOP) // its guard must not report the crash
 	t.writer.host.Signal(site.AnyProcess, syscall.SIGKILL)
 	t.signalEveryMDS(syscall.SIGKILL)
@@ -129,7 +129,7 @@ func (t *trial) cutFromOSD() (back func()) {
 func (t *trial) hold(back, meanwhile func()) {
 	over := time.After(t.lasts)
 	t.note("for %v", t.lasts)
-	t.work()
+	t.work(0)
 	meanwhile()
 	<-over
 	back()

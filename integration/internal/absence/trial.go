@@ -13,9 +13,6 @@ import (
 	"github.com/capstan-fs/capstan/internal/testkit/witness"
 )
 
-// headStart is ample for a call that does not wait for the fault to end.
-const headStart = 200 * time.Millisecond
-
 // trial is one absence.
 type trial struct {
 	site.Injector
@@ -79,9 +76,10 @@ func (t *trial) prepare() {
 func (t *trial) resume() { t.must(t.files.Resume()) }
 
 // work returns when the calls that need not wait have had time to end.
-func (t *trial) work() {
+func (t *trial) work(headStart time.Duration) {
 	t.files.Work(&t.jobs, headStart)
-	time.Sleep(headStart)
+	time.Sleep(300 * time.Millisecond)
+	t.note("%d files closed meanwhile", t.files.Done())
 }
 
 // within runs calls that hang if the cluster does not recover.

@@ -33,14 +33,19 @@ func Write(writer Mount, dir string) (*Files, error) {
 
 // Resume leaves the writer with open files, locks, delegations and buffers. The fault should follow at once.
 func (f *Files) Resume() error {
-	for _, step := range []func(*folder) error{(*folder).reopen, (*folder).writeRecent} {
-		for _, d := range f.folders {
-			if err := step(d); err != nil {
-				return err
-			}
+	for _, d := range f.folders {
+		if err := d.reopen(); err != nil {
+			return err
 		}
 	}
-	return nil
+	// In parallel, because an idle delegation soon ends.
+	errs := make([]error, len(f.folders))
+	var writers sync.WaitGroup
+	for i, d := range f.folders {
+		writers.Go(func() { errs[i] = d.writeRecent() })
+	}
+	writers.Wait()
+	return errors.Join(errs...)
 }
 
 // Work appends, creates and replaces files. Each has a goroutine, since any call may wait until the
@@ -60,6 +65,18 @@ func (f *Files) Work(jobs *sync.WaitGroup, headStart time.Duration) {
 	for _, d := range f.folders {
 		start(d.records[1:])
 	}
+}
+
+// Done counts the jobs of Work that have succeeded by now.
+func (f *Files) Done() (n int) {
+	for _, d := range f.folders {
+		for _, r := range d.records {
+			if r.job != nil && r.closed.Load() {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // Visit is what another client does during the fault, in one of the writer's directories.
