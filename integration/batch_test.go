@@ -112,7 +112,7 @@ func TestBatchesReturnWhatOpenAndReadDo(t *testing.T) {
 	}
 	for _, dir := range []string{
 		c.Mount("-o", "allow_other,batch") + "/set",
-		c.Mount("-o", "allow_other,batch,cache_root_acl,cache_dir="+t.TempDir(), "--conf", createKey(c, "volume", "--path", "/set")),
+		c.Mount("-o", "allow_other,batch,cache_root_acl,cache_dir="+c.CacheDir(), "--conf", createKey(c, "volume", "--path", "/set")),
 		c.Mount("-o", "allow_other,batch", "--conf", createKey(c, "squashed", "--root-squash")) + "/set",
 	} {
 		for _, user := range users {
@@ -129,7 +129,7 @@ func TestBatchesReturnWhatOpenAndReadDo(t *testing.T) {
 
 func TestBatchesSeeEveryEarlierChange(t *testing.T) {
 	c := harness.Up(t)
-	a, b := c.Mount(), c.Mount("-o", "batch,cache_dir="+t.TempDir())
+	a, b := c.Mount(), c.Mount("-o", "batch,cache_dir="+c.CacheDir())
 	mkdir(t, a+"/d")
 	for _, want := range []string{"one", strings.Repeat("longer", 9000), "", "two"} {
 		must(t, os.WriteFile(a+"/d/f", []byte(want), 0o644))

@@ -21,7 +21,8 @@ func cacheBytes(t *testing.T, c *harness.Cluster, mnt, outcome string) int {
 }
 
 func TestDiskCacheSurvivesARemountAndNeverMisleads(t *testing.T) {
-	c, local, cache := harness.Up(t), t.TempDir(), filepath.Join(t.TempDir(), "a, b")
+	c, local := harness.Up(t), t.TempDir()
+	cache := filepath.Join(c.CacheDir(), "a, b")
 	a := c.Mount()
 	sh(t, local, `head -c 9000001 /dev/urandom >large; yes readable | head -c 110000 >small || true
 		truncate -s 10M sparse; dd if=small of=sparse bs=1M seek=5 conv=notrunc; cp * "$1"; sync "$1"/*`, a)
@@ -59,7 +60,8 @@ func TestDiskCacheSurvivesARemountAndNeverMisleads(t *testing.T) {
 }
 
 func TestDiskCacheWithoutRoomCostsOnlySpeed(t *testing.T) {
-	c, local, cache := harness.Up(t), t.TempDir(), t.TempDir()
+	c, local := harness.Up(t), t.TempDir()
+	cache := c.CacheDir()
 	if err := unix.Mount("tmpfs", cache, "tmpfs", 0, "size=32m"); err != nil {
 		harness.Missing(t, "a tmpfs: "+err.Error(), "run as root")
 	}
@@ -82,7 +84,8 @@ func TestDiskCacheWithoutRoomCostsOnlySpeed(t *testing.T) {
 }
 
 func TestDiskCacheBelongsToOneKey(t *testing.T) {
-	c, dir := harness.Up(t, harness.Secure()), t.TempDir()
+	c := harness.Up(t, harness.Secure())
+	dir := c.CacheDir()
 	c.Must("volume", "create", "v", "--size", "1GiB")
 	key, data := filepath.Join(dir, "v.conf"), bytes.Repeat([]byte("secret"), 20_000)
 	c.Must("volume", "key", "v", "--out", key)
@@ -124,7 +127,8 @@ func TestCacheOptionsAreChecked(t *testing.T) {
 
 func TestLongSecondEpochWaitsForNoServer(t *testing.T) {
 	const files, maxCaps = 4000, 1000
-	c, cache := harness.Up(t, harness.Secure(), harness.Args("--ranks", "1")), t.TempDir()
+	c := harness.Up(t, harness.Secure(), harness.Args("--ranks", "1"))
+	cache := c.CacheDir()
 	c.Must("config", "set", "mds_max_caps_per_client", fmt.Sprint(maxCaps))
 	c.Must("volume", "create", "v", "--size", "1GiB")
 	key := filepath.Join(t.TempDir(), "v.conf")
@@ -175,7 +179,7 @@ func TestLongDormantCapsEndBeforeAMigration(t *testing.T) {
 	const files = 1500
 	c := harness.Up(t, harness.Args("--ranks", "2"))
 	c.Must("config", "set", "mds_max_caps_per_client", "1000")
-	a, b := c.Mount(), c.Mount("-o", "cache_dir="+t.TempDir())
+	a, b := c.Mount(), c.Mount("-o", "cache_dir="+c.CacheDir())
 	path := func(mnt string, i int) string { return fmt.Sprint(mnt, "/top/d/", i) }
 	sh(t, a, "mkdir -p top/d")
 	for round, move := range []string{"true", "setfattr -n ceph.dir.pin -v 1 top", "setfattr -n ceph.dir.pin.shared -v 1 top/d"} {

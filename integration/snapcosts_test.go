@@ -27,7 +27,7 @@ func TestSnapshotsCostLikeLiveFiles(t *testing.T) {
 	sh(t, m, "mkdir set other linked; for i in $(seq 200); do seq 3000 >set/$i; done; touch linked/a; ln linked/a linked/b")
 	takeSnapshot(t, m+"/set", "v1")
 
-	cache := t.TempDir()
+	cache := c.CacheDir()
 	read := func() (requests, hits float64) {
 		reader := c.Mount("-o", "cache_dir="+cache)
 		defer c.Unmount(reader)

@@ -44,7 +44,8 @@ func TestWarmupFillsThePageCache(t *testing.T) {
 }
 
 func TestWarmupSaysWhatTheDiskCacheHas(t *testing.T) {
-	c, cache := harness.Up(t), t.TempDir()
+	c := harness.Up(t)
+	cache := c.CacheDir()
 	a := c.Mount()
 	awaitInline(t, c, a)
 	sh(t, a, `mkdir fits large; head -c 9000001 /dev/urandom >fits/f; head -c 5000 /dev/urandom >fits/g; echo inline >fits/h

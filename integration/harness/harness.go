@@ -81,6 +81,7 @@ type Cluster struct {
 	bin    string
 	t      testing.TB
 	points string // where the mountpoints are
+	caches string // the parent of each CacheDir
 	mounts []string
 	mover  *mover // with Among
 	mode   mode
@@ -124,6 +125,7 @@ func Up(t testing.TB, opts ...Option) *Cluster {
 	}
 	c := &Cluster{Dir: leash.Dir(t, "capstan-test"), points: leash.Dir(t, "capstan-mnt"), bin: o.bin, t: t, limit: o.limit}
 	_ = os.Chmod(c.points, 0o755) // tests have other users on their mounts
+	c.caches = leash.Dir(t, "capstan-cache")
 	leash.Hold(t, o.limit, c.Why)
 	c.mode = chosenMode(c)
 	t.Cleanup(c.end)
@@ -188,6 +190,17 @@ func (c *Cluster) Point() string {
 	}
 	c.mounts = append(c.mounts, mnt)
 	return mnt
+}
+
+// CacheDir makes a directory for a disk cache. It is deleted after the cluster's mounts have ended.
+// One from t.TempDir may be deleted before, while a mount still writes to it.
+func (c *Cluster) CacheDir() string {
+	c.t.Helper()
+	dir, err := os.MkdirTemp(c.caches, "")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return dir
 }
 
 // Unmount takes a mount down cleanly.

@@ -28,7 +28,7 @@ func chosenMode(c *Cluster) mode {
 	case "":
 		return plain{}
 	case "coded":
-		return coded{c: c, caches: leash.Dir(c.t, "capstan-caches")}
+		return coded{c: c}
 	case "snapped":
 		return &snapped{c: c}
 	case racedMode:
@@ -49,8 +49,7 @@ func (plain) stopping()           {}
 // coded encodes data as soon as it rests, and gives each mount a disk cache. It needs three OSDs.
 type coded struct {
 	plain
-	c      *Cluster
-	caches string
+	c *Cluster
 }
 
 func (m coded) started() {
@@ -59,11 +58,7 @@ func (m coded) started() {
 }
 
 func (m coded) mountArgs() []string {
-	dir, err := os.MkdirTemp(m.caches, "")
-	if err != nil {
-		m.c.t.Fatal(err)
-	}
-	return []string{"-o", "cache_size=256MiB,cache_dir=" + dir}
+	return []string{"-o", "cache_size=256MiB,cache_dir=" + m.c.CacheDir()}
 }
 
 // snapped takes a snapshot of the root every few seconds, and deletes all but the newest ones.
