@@ -19,7 +19,8 @@ import (
 // knows their ShownIno, except in a mount whose root lies in a snapshot.
 func InSnapshot(ino wire.Ino) bool { return snapio.InSnapshot(ino) || snapview.IsShown(ino) }
 
-// ShownIno is the st_ino of an inode. It is below 2^53, so programs may keep it in a double.
+// ShownIno is the st_ino of an inode. A double holds it exactly. It is below 2^53, except for a .snap
+// directory itself.
 func (c *Client) ShownIno(ino wire.Ino) wire.Ino { return c.snaps.Shown(ino) }
 
 // SnapDir is the number of a directory's .snap, even if an ordinary entry hides that. It is valid while the

@@ -87,7 +87,7 @@ func number(snap wire.SnapID, ino wire.Ino) wire.Ino {
 // Top is such a root. Live is the number that a directory of a snapshot has in the live tree.
 type Top struct{ Ino, Live wire.Ino }
 
-// shownBit marks the st_ino of this package's inodes. Their own numbers exceed 2^53, and a program that
+// shownBit marks the st_ino of the inodes in snapshots. Their own numbers exceed 2^53, and a program that
 // keeps st_ino in a double could not tell them apart.
 const shownBit wire.Ino = 1 << 52
 
@@ -102,7 +102,9 @@ func (v *View) Shown(ino wire.Ino) wire.Ino {
 	case !snapio.InSnapshot(ino):
 		return ino
 	case IsSnapDir(ino):
-		return shownBit | ino%shownTreeBit
+		// The commands of version 0.3.0 recognise a .snap by SnapshotBit. A double holds a number of
+		// that size exactly if it is a multiple of 8.
+		return snapio.SnapshotBit | (ino%shownTreeBit)*8
 	case v.Top.Live != 0:
 		return ino ^ v.Top.Ino ^ v.Top.Live
 	}
