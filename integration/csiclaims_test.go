@@ -153,12 +153,15 @@ func TestCSIDiscardsTheCloneOfAKilledController(t *testing.T) {
 	within(t, 120, "both are gone", func() bool { return sh(t, m, left) == "" })
 }
 
+// releasesWithoutAdoption have volumes, but no adopted ones.
+var releasesWithoutAdoption = []string{"0.2.0", "0.3.0"}
+
 func TestOlderReleaseLeavesAnAdoptedVolumeAlone(t *testing.T) {
 	c := harness.Up(t, harness.Secure())
 	m := c.Mount()
 	sh(t, m, "mkdir set; echo data >set/f")
 	c.Must("volume", "adopt", "set", "/set")
-	for _, release := range harness.Releases[1:] { // 0.1.0 has no volumes
+	for _, release := range releasesWithoutAdoption {
 		for _, verb := range []string{"rm set", "create set --size 1GiB", "resize set --size 1GiB", "key set --out -"} {
 			out := sh(t, m, `! "$1" volume `+verb+` --conf "$2"`, harness.BinaryOf(t, release), c.Conf())
 			if !strings.Contains(out, "does not exist") && !strings.Contains(out, "is not a directory") {
@@ -171,7 +174,7 @@ func TestOlderReleaseLeavesAnAdoptedVolumeAlone(t *testing.T) {
 }
 
 func TestClaimsOnAnOlderCluster(t *testing.T) {
-	for _, release := range harness.Releases[1:] {
+	for _, release := range releasesWithoutAdoption {
 		t.Run(release, func(t *testing.T) {
 			c := harness.Up(t, harness.WithBinary(harness.BinaryOf(t, release)))
 			c.UseBinary(harness.Binary(t))
