@@ -29,6 +29,12 @@ func TestReleasedVolumeOpensWhole(t *testing.T) {
 	}
 }
 
+// storedPart is the state of some features. A release writes it, and this build checks it.
+type storedPart interface {
+	write(mnt string)
+	checkAndRemove(mnt string)
+}
+
 func openReleasedVolume(t *testing.T, version string) {
 	binary := harness.BinaryOf(t, version)
 	args := []string{"--ranks", "2", "--mds-dir-split", "100", "--mds-balance=false", "--session-validity", "6s"}
@@ -39,14 +45,25 @@ func openReleasedVolume(t *testing.T, version string) {
 	if version != "0.1.0" {
 		args = append(args, "--secure", "--osds", strconv.Itoa(osds), "--osd-lease", "1s")
 	}
-	c := harness.Up(t, harness.WithBinary(binary), harness.Args(args...), harness.Limit(10*time.Minute))
+	options := []harness.Option{harness.WithBinary(binary), harness.Args(args...), harness.Limit(10 * time.Minute)}
+	var disk *encryptedDisk
+	if releasedSince(version, "0.4.0") {
+		disk = newEncryptedDisk(t)
+		options = append(options, disk.options()...)
+	}
+	c := harness.Up(t, options...)
+	var parts []storedPart
 	var added *addedState
 	if version != "0.1.0" {
 		added = newAddedState(t, c, binary, osds)
+		parts = append(parts, added)
 	}
-	var features *storedFeatures
+	if releasedSince(version, "0.4.0") {
+		parts = append(parts, &storedCompression{t: t, c: c}, &storedAdoptions{t: t, c: c}, &storedBucket{t: t, c: c, version: version})
+	}
 	if releasedSince(version, "0.3.0") {
-		features = newStoredFeatures(t, c, binary)
+		// This part is checked first, because it counts coded bytes, which deletions lower.
+		parts = append(parts, newStoredFeatures(t, c, binary))
 	}
 	v := &releasedVolume{t: t, c: c, local: mkdir(t, t.TempDir()+"/top")}
 	v.mount()
@@ -63,11 +80,8 @@ func openReleasedVolume(t *testing.T, version string) {
 	v.matchLocal("before the flush")
 	v.restart()
 	v.pin("journaled/rank1", "ceph.dir.pin")
-	if added != nil {
-		added.write(filepath.Dir(v.root))
-	}
-	if features != nil {
-		features.write(filepath.Dir(v.root))
+	for _, part := range parts {
+		part.write(filepath.Dir(v.root))
 	}
 	v.onBoth("journaled", sampletree.Fill)
 	v.onBoth("flushed", sampletree.Amend)
@@ -90,6 +104,9 @@ func openReleasedVolume(t *testing.T, version string) {
 	}
 
 	c.UseBinary(harness.Binary(t))
+	if disk != nil {
+		disk.reboot(c)
+	}
 	if added != nil {
 		added.osd.kill()
 		added.osd.start(t, harness.Binary(t))
@@ -101,11 +118,8 @@ func openReleasedVolume(t *testing.T, version string) {
 		t.Errorf("virtual xattrs after the upgrade:\n%s\nbefore:\n%s", got, attributes)
 	}
 	v.fsck()
-	if features != nil { // first, because it counts coded bytes, which deletions lower
-		features.checkAndRemove(filepath.Dir(v.root))
-	}
-	if added != nil {
-		added.checkAndRemove(filepath.Dir(v.root))
+	for _, part := range slices.Backward(parts) {
+		part.checkAndRemove(filepath.Dir(v.root))
 	}
 
 	v.onBoth("flushed", sampletree.Change)

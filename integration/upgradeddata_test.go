@@ -48,7 +48,10 @@ type rawOSD struct {
 // moveToRawDevice starts a rawOSD with the given id and its directory in dir, and drains osd.0.
 func moveToRawDevice(t *testing.T, c *harness.Cluster, binary, dir, device string, id int) *rawOSD {
 	name := "osd." + strconv.Itoa(id)
-	o := &rawOSD{args: []string{"osd", "--conf", c.Conf(), "--id", strconv.Itoa(id), "--data", dir + "/" + name,
+	// A copy of the configuration keeps the OSD plain in an encrypted cluster. Not every kernel has dm-crypt.
+	conf := t.TempDir() + "/capstan.conf"
+	mustExec(t, "cp", c.Conf(), conf)
+	o := &rawOSD{args: []string{"osd", "--conf", conf, "--id", strconv.Itoa(id), "--data", dir + "/" + name,
 		"--osd-device", device, "--log-level", "warn"}}
 	o.start(t, binary)
 	within(t, 60, name+" to start", func() bool {

@@ -96,6 +96,7 @@ type options struct {
 	limit time.Duration
 	ranks int
 	bin   string
+	dir   string
 
 	open bool
 }
@@ -105,6 +106,9 @@ func Args(a ...string) Option { return func(o *options) { o.args = append(o.args
 
 // Limit sets the test's deadline (default leash.Limit).
 func Limit(d time.Duration) Option { return func(o *options) { o.limit = d } }
+
+// InDir puts the cluster into a directory that the caller removes, such as one on a disk of its own.
+func InDir(dir string) Option { return func(o *options) { o.dir = dir } }
 
 // Up makes a cluster in a fresh directory and ends it with the test.
 func Up(t testing.TB, opts ...Option) *Cluster {
@@ -123,7 +127,10 @@ func Up(t testing.TB, opts ...Option) *Cluster {
 	if o.ranks > 0 {
 		o.args = append(o.args, "--ranks", fmt.Sprint(o.ranks))
 	}
-	c := &Cluster{Dir: leash.Dir(t, "capstan-test"), points: leash.Dir(t, "capstan-mnt"), bin: o.bin, t: t, limit: o.limit}
+	if o.dir == "" {
+		o.dir = leash.Dir(t, "capstan-test")
+	}
+	c := &Cluster{Dir: o.dir, points: leash.Dir(t, "capstan-mnt"), bin: o.bin, t: t, limit: o.limit}
 	_ = os.Chmod(c.points, 0o755) // tests have other users on their mounts
 	c.caches = leash.Dir(t, "capstan-cache")
 	leash.Hold(t, o.limit, c.Why)
