@@ -48,7 +48,7 @@ type Plan struct {
 
 // Fixed returns the rows that run for every tree with this mode.
 func (t Table) Fixed(mode Suite) Table {
-	return t.Where(func(r Row) bool { return r.Tier == Quick || r.Tier == Always || r.Suite == mode })
+	return t.Where(func(r Row) bool { return r.Tier == Quick || r.Tier == Always || r.Tier == InMode && r.Suite == mode })
 }
 
 // Plan selects the rows of a CI run. changed lists the files that the submission changed.

@@ -52,7 +52,7 @@ func TestBadLinesAreNamed(t *testing.T) {
 		"always 1 -1 unit ./a":     `"-1" is not a number of seconds`,
 		"always 1 NaN unit ./a":    `"NaN" is not a number of seconds`,
 		"mode 1 1 mount TestA":     `the tier "mode" is for`,
-		"rotate 1 1 snapped TestA": `the tier "mode" is for`,
+		"always 1 1 snapped TestA": `the tier "mode" is for`,
 	} {
 		if _, err := Parse("# comment\n" + line); err == nil || !strings.Contains(err.Error(), "line 2: "+want) {
 			t.Errorf("%s: got %v, want %s", line, err, want)
@@ -112,6 +112,14 @@ func TestPlanHasTheFixedAndTheChangedTestsWhateverTheyCost(t *testing.T) {
 	wantKeys(t, "required", plan.Required,
 		"mount TestQuick", "mount TestAlways", string(tree.Mode())+" TestQuick", "mount TestChanged", "make kube-test")
 	wantKeys(t, "optional", plan.Optional)
+}
+
+func TestARowOfAModeCanRotate(t *testing.T) {
+	tree := Tree("abc")
+	row := string(tree.Mode()) + " TestSlow"
+	plan := mustParse(t, "rotate 9 9 "+row).Plan(tree, nil, nil, time.Minute)
+	wantKeys(t, "required", plan.Required)
+	wantKeys(t, "optional", plan.Optional, row)
 }
 
 func checkedIn(t *testing.T) (Table, Source) {

@@ -51,8 +51,8 @@ func parseRow(fields []string) (Row, error) {
 	if !slices.Contains(Suites, row.Suite) {
 		return Row{}, fmt.Errorf("the suite %q is not one of %v", row.Suite, Suites)
 	}
-	if (row.Tier == InMode) != slices.Contains(Modes, row.Suite) {
-		return Row{}, fmt.Errorf("the tier %q is for the suites %v, which have no other", InMode, Modes)
+	if row.Tier != Rotate && (row.Tier == InMode) != slices.Contains(Modes, row.Suite) {
+		return Row{}, fmt.Errorf("the tier %q is for the suites %v, which have only it and %q", InMode, Modes, Rotate)
 	}
 	var err error
 	wall, estimated := strings.CutPrefix(fields[1], "~")
