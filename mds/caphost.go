@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
+	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,6 +17,7 @@ func (r *Rank) initCaps() {
 		Frags: r.frags, Subtrees: r.subtrees, Engine: r.engine, Sessions: r.sessions, Trace: &r.trace,
 		FragStats: &r.replicas.FragStats, Host: capHost{r}})
 	r.leases, r.sessions.Caps = r.caps.Leases, r.caps
+	r.stats.Probing = func() bool { return r.caps.Sizes.Advancing(rstat.TimeoutNs) }
 	r.caps.Trimmer.Batch = r.cfg.GrantBatch
 	r.engine.Pause, r.engine.MayPause = true, r.caps.MayPause
 	r.recall = &recall.Recaller{Env: &r.env, Cache: r.cache, Sessions: r.sessions, RevokeLease: r.leases.Revoke,

@@ -77,7 +77,7 @@ func (r *Rank) stop() {
 func (r *Rank) tables() *record.Tables {
 	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.txns.Records()}
 	t.Sessions = r.sessions.Records()
-	t.Owing = r.stats.Pending()
+	t.Owing = append(r.stats.Pending(), r.caps.Sizes.Uncertain()...)
 	for _, m := range r.subtrees.Sorted() {
 		t.Moves = append(t.Moves, m.Subtree)
 	}

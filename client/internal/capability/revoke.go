@@ -196,6 +196,7 @@ func (m *Manager) endCap(in *inode.Inode) {
 			m.Report(in)
 		default:
 			m.Losses.Add(loss.Loss{Path: in.Path(), What: loss.Data, Bytes: uint64(m.Data.Drop(in))}, in, err)
+			m.Losses.FailSync(err)
 			in.Dirty.Abandon()
 			in.Fail(err)
 			m.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("size", in.Attr.Size).

@@ -158,7 +158,8 @@ func (m *Manager) Resending(u *wire.CapUpdate) {
 			in.Dirty.FlushReplayed()
 		}
 	case in != nil:
-		u.CapID, u.Seq, u.Mseq, u.Retained = in.Cap.ID(), in.Cap.Applied(), in.Cap.Mseq(), in.Cap.Implemented()
+		u.CapID, u.Seq, u.Mseq = in.Cap.ID(), in.Cap.Applied(), in.Cap.Mseq()
+		u.Retained |= in.Cap.Implemented() // a flush behind this one may need caps that were given up since
 	}
 }
 

@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"maps"
-	"path"
 	"slices"
 	"sync"
 	"syscall"
@@ -11,7 +10,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
-	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
@@ -100,7 +98,7 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 			continue
 		}
 		ch := &strandedChange{Entry: e, call: cl, rank: r.ranks[s], inodes: cl.Awaits,
-			path: path.Join(r.Inodes.Directory(cl.Req.Ino).Path(), cl.Req.Name)}
+			path: r.Replies.PathOf(cl.Req)}
 		for _, in := range ch.inodes {
 			if in != nil {
 				in.Ref()
@@ -289,7 +287,7 @@ func (r *reclaim) end(o *op.Op) {
 		switch cl := ch.call; {
 		case ch.Early && (ch.settled || ch.applied()):
 		case ch.Early:
-			r.changeLost(cl.Req, ch.path)
+			r.Replies.Lost(o, cl.Req, ch.path, op.ErrLost)
 		case ch.applied(): // this stands in for the lost reply
 			m := &wire.Reply{Tid: cl.Req.Tid}
 			if op := cl.Req.Op; delegation.MakesInode(op) || op == wire.OpTmpfile || op == wire.OpLink {
@@ -315,18 +313,6 @@ func (r *reclaim) end(o *op.Op) {
 			}
 		}
 	}
-}
-
-// changeLost makes the next fsync of what req has changed fail.
-func (r *reclaim) changeLost(req *wire.Request, path string) {
-	for _, ino := range [...]wire.Ino{req.Ino, req.NewDir, req.GivenIno} {
-		if in := r.Inodes.Directory(ino); in != nil {
-			in.Fail(op.ErrLost)
-		}
-	}
-	r.Data.Losses.FailSync(op.ErrLost)
-	r.Data.Losses.Add(loss.Loss{Path: path, What: req.Op.String(), UID: req.UID}, nil, op.ErrLost)
-	r.Env.Log.Error().Stringer("op", req.Op).Str("file", path).Msg("evicted: a change is lost")
 }
 
 func (r *reclaim) restart(cl *request.Call) {

@@ -3,11 +3,14 @@
 package reply
 
 import (
+	"fmt"
+	"path"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
@@ -174,15 +177,35 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 		o.Unlock(mark)
 	}
 	cl.Awaits = [4]*inode.Inode{}
-	if errno != 0 {
-		a.Env.Log.Error().Stringer("op", cl.Req.Op).Stringer("ino", cl.Req.Ino).Str("name", cl.Req.Name).
-			Err(syscall.Errno(errno)).Msg("the rank refused a change that was reported as done")
+}
+
+// Lost reports a change that a call has seen succeed, and that the file system does not have. The next
+// fsync of what it has changed fails.
+func (a *Applier) Lost(o *op.Op, req *wire.Request, path string, cause error) {
+	for _, ino := range [...]wire.Ino{req.Ino, req.NewDir, req.GivenIno} {
+		mark := o.Mark()
+		if in := a.Inodes.LockBy(o, a.Inodes.Directory, ino); in != nil {
+			in.Fail(op.ErrLost)
+			a.Caps.Void(in, false)
+		}
+		o.Unlock(mark)
 	}
+	a.Caps.Losses.FailSync(cause)
+	a.Caps.Losses.Add(loss.Loss{Path: path, What: req.Op.String(), UID: req.UID}, nil, cause)
+	a.Env.Log.Error().Err(cause).Stringer("op", req.Op).Str("file", path).Msg("a change is lost")
+}
+
+// PathOf returns the last known path of what a request names.
+func (a *Applier) PathOf(req *wire.Request) string {
+	return path.Join(a.Inodes.Directory(req.Ino).Path(), req.Name)
 }
 
 // Settled notes that a request is durable, has failed, or belongs to an evicted session.
 func (a *Applier) Settled(o *op.Op, cl *request.Call, errno uint32) {
 	a.ran(o, cl, errno)
+	if errno != 0 && cl.Reply != nil { // an asynchronous or replayed request
+		a.Lost(o, cl.Req, a.PathOf(cl.Req), fmt.Errorf("the rank refused it: %w", syscall.Errno(errno)))
+	}
 	if session.MakesFile(cl.Req.Op) {
 		a.Inodes.Visit(o, cl.Req.GivenIno, func(in *inode.Inode) {
 			if in.Changes.EndCreation(&cl.Call) {

@@ -237,14 +237,18 @@ func (f *freeze) arrived() bool {
 	return true
 }
 
+// readPending waits for the inodes that a failover has left to be read. Among them are the files of dead
+// writers, whose probes recallWriters must see.
+func (f *freeze) readPending() func() bool { return f.Stats.AwaitLoads() }
+
 func (f *freeze) prepare() func() bool {
 	writeAhead := func() func() bool {
 		f.propagated()
 		f.linksAt = f.Log.End()
 		return f.flush()
 	}
-	return sequence(until(func() bool { return !f.Exporting() }), f.findRoots, f.markSubtrees, f.recallDelegations, f.recallWriters,
-		writeAhead, writeAhead) // the first may take long, and the second catches up
+	return sequence(until(func() bool { return !f.Exporting() }), f.findRoots, f.markSubtrees, f.readPending,
+		f.recallDelegations, f.recallWriters, writeAhead, writeAhead) // the first may take long, and the second catches up
 }
 
 // drain precedes the rank's acknowledgement of isnap.

@@ -155,6 +155,13 @@ func (c *Caps) RefreshAll() {
 	}
 }
 
+// Activate ends a recovery.
+func (c *Caps) Activate() {
+	c.RefreshAll()
+	c.Env.Do(env.Each(c.Cache.Recovering(), c.Trimmer.Watch, nil))
+	c.Sizes.replayed = nil
+}
+
 // allowed returns what the client of rec may hold.
 func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	if c.Subtrees.FrozenBy(in) != nil {
@@ -169,6 +176,9 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	}
 	if b.Has(caps.FileWr) {
 		b |= caps.FileAppend
+	}
+	if probing(in) { // each file cap comes with a size, and a loaded file's lock starts in sync
+		b &^= caps.FileMask &^ rec.Issued
 	}
 	if c.Sessions.Quiet() {
 		b &^= writeCaps &^ rec.Issued // nobody can have cached beside an existing writer (C2)

@@ -63,7 +63,7 @@ func (d *Delegations) Imply(in *cache.Inode, s *sessions.Session, m *wire.Reques
 	rec := c.Ensure(in, s)
 	rec.ID, rec.MaxSize, rec.Wanted = implied.ID, implied.MaxSize, m.Want&Issuable(in)
 	rec.Keep = Delegate(in.Parent()).Keep
-	rec.Show(implied.Pending)
+	Assume(rec, implied.Pending)
 	in.NoteCap(rec)
 	if implied.Pending.Has(caps.FileExcl) {
 		excl, _ := locker.IFile.Table().State("excl")

@@ -80,8 +80,7 @@ func (d *ReadDelegations) Covering(root *cache.Inode) (dirs []*cache.Inode) {
 func (d *ReadDelegations) Wake(in *cache.Inode, s *sessions.Session) (*wire.InodeStat, journal.Pos) {
 	c := d.caps
 	rec := c.Ensure(in, s)
-	rec.Pending, rec.Issued = rec.Pending|wire.DormantCaps, rec.Issued|wire.DormantCaps
-	rec.Show(0)
+	Assume(rec, wire.DormantCaps)
 	in.NoteCap(rec)
 	c.Refresh(in)
 	if c.allowed(in, rec).Has(rec.Pending) { // else the trace has the revoke

@@ -32,6 +32,13 @@ func (c *Caps) Add(in *cache.Inode, s *sessions.Session) *caps.Record {
 	return rec
 }
 
+// Assume records caps that the client uses already. Unlike a grant, that also holds for a stale session.
+func Assume(rec *caps.Record, held caps.Bits) {
+	rec.Pending |= held | caps.Pin
+	rec.Issued |= held | caps.Pin
+	rec.Show(0)
+}
+
 // want adds to the wanted caps and lets the locks move at once, so that the reply can carry what a
 // grant would bring a moment later.
 func (c *Caps) want(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {

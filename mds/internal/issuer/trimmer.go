@@ -1,12 +1,19 @@
 package issuer
 
 import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/base/agenda"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const trimIntervalNs = 40e6
+const (
+	trimIntervalNs = 40e6
+	// restNs is how long an unused range waits for its client to write again.
+	restNs = 500e6
+)
 
 // RangeTrimmer removes the ranges of released caps at a limited rate. A file that was created and
 // never written still has one, and a kernel may release a million such files at once. Their entries
@@ -19,6 +26,43 @@ type RangeTrimmer struct {
 	used    int        // of the current batch
 	batchAt int64
 	timer   timer.Timer
+
+	resting   agenda.Agenda[wire.Ino]
+	restUntil map[wire.Ino]int64 // of the same files
+}
+
+// Watch has the unused ranges of a file removed once it has rested. After a crash they would pass for
+// those of a dead writer, and move the mtime. That of an empty file stays in any case.
+func (t *RangeTrimmer) Watch(in *cache.Inode) {
+	if in.Rec.Size == 0 || !slices.ContainsFunc(in.Rec.Ranges, unusedIn(in)) {
+		return
+	}
+	if t.restUntil == nil {
+		t.restUntil = map[wire.Ino]int64{}
+	}
+	due := t.caps.Env.Now + restNs
+	if t.restUntil[in.Ino()] == 0 {
+		t.resting.Add(due, in.Ino())
+		t.caps.Env.Timers.Advance(&t.timer, due)
+	}
+	t.restUntil[in.Ino()] = due
+}
+
+// queueRested moves the files that have rested to the queue.
+func (t *RangeTrimmer) queueRested() {
+	e := t.caps.Env
+	for turn := e.Turn(); t.resting.Next() <= e.Now && turn.Next(); {
+		_, ino := t.resting.Take()
+		if due := t.restUntil[ino]; due > e.Now {
+			t.resting.Add(due, ino)
+			continue
+		}
+		delete(t.restUntil, ino)
+		t.queue = append(t.queue, ino)
+	}
+	if due := t.resting.Next(); due != agenda.Never {
+		e.Timers.Advance(&t.timer, max(due, e.Now+trimIntervalNs))
+	}
 }
 
 // allows reports whether the current batch has room.
@@ -46,6 +90,7 @@ func (t *RangeTrimmer) tick() {
 		return
 	}
 	t.caps.Env.Timers.Stop(&t.timer)
+	t.queueRested()
 	for ; len(t.queue) > 0 && t.allows(); t.queue = t.queue[1:] {
 		if in := t.caps.Cache.Inode(t.queue[0]); in != nil && t.mayTrim(in) {
 			t.used++
@@ -53,7 +98,7 @@ func (t *RangeTrimmer) tick() {
 		}
 	}
 	if len(t.queue) > 0 {
-		t.caps.Env.Timers.Set(&t.timer, t.batchAt+trimIntervalNs)
+		t.caps.Env.Timers.Advance(&t.timer, t.batchAt+trimIntervalNs)
 	} else {
 		t.queue = nil
 	}

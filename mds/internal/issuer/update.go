@@ -29,7 +29,7 @@ func (c *Caps) OnUpdate(s *sessions.Session, m *wire.CapUpdate) {
 	}
 	switch in, rec := c.find(s, m.Ino); {
 	case in == nil: // the client had released it (Q-g)
-		c.RefuseFlush(s, m, "it is not here")
+		c.RefuseFlush(s, m, "the inode is not cached")
 	case rec != nil && rec.Current(m.CapID, m.Mseq):
 		if !c.delay(s, in, m) {
 			c.update(s, in, rec, m)
@@ -39,7 +39,7 @@ func (c *Caps) OnUpdate(s *sessions.Session, m *wire.CapUpdate) {
 		// must not be dropped silently, because a later watermark would cover it.
 		c.Flush(s, in, m)
 	default:
-		c.RefuseFlush(s, m, "the cap is no more")
+		c.RefuseFlush(s, m, "its cap has ended")
 	}
 }
 
@@ -70,9 +70,13 @@ func (c *Caps) resume(key holding) {
 
 func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.CapUpdate) {
 	before, retained, revoking := rec.Issued, m.Retained|caps.Pin, rec.Revoking()
-	flush := m.Dirty != 0 && rec.MayFlush(m.Dirty) // by the caps before this message (FW)
-	if m.Dirty != 0 && !flush {
-		c.RefuseFlush(s, m, before.String())
+	if !rec.MayFlush(m.Dirty) { // by the caps before this message (FW)
+		c.RefuseFlush(s, m, "its caps are only "+before.String())
+	} else if why := c.misfit(in, m); why != "" {
+		c.RefuseFlush(s, m, why)
+	}
+	if s.Ending() {
+		return // it keeps its caps until the fence
 	}
 	if in.IsDir() && (before &^ retained).Has(caps.FileShared) && c.Leases.keepNames(s, in, m) {
 		retained |= caps.FileShared
@@ -84,8 +88,10 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 	if rec.Issued&(caps.FileWr|caps.FileBuffer) == 0 {
 		rec.MaxSize = 0 // the inode's next entry drops the range
 	}
-	if flush {
+	if m.Dirty != 0 {
 		c.Flush(s, in, m)
+	} else if before&writeCaps != 0 {
+		c.Trimmer.Watch(in)
 	}
 	c.setWanted(in, rec, m.Wanted&rec.Wanted|c.Host.Permitted(s, in, m.Wanted&^rec.Wanted))
 	if KnowsSnapshots(s) {
@@ -122,69 +128,6 @@ func (c *Caps) setWanted(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
 		rec.Wanted = wanted
 		in.NoteCap(rec)
 		c.changed(in)
-	}
-}
-
-// RefuseFlush drops the flush in m, if any. It is acknowledged, or an fsync would wait for it.
-func (c *Caps) RefuseFlush(s *sessions.Session, m *wire.CapUpdate, why string) {
-	if m.Dirty != 0 {
-		c.Env.Warnf("session %v: flush of %v on ino %v refused: %v", s.Instance, m.Dirty, m.Ino, why)
-		c.acknowledge(s, m)
-	}
-}
-
-func (c *Caps) acknowledge(s *sessions.Session, m *wire.CapUpdate) {
-	if m.FlushTid != 0 {
-		c.Sessions.NoteUnsafe(s, m.FlushTid, c.Log.Durable())
-		c.Sessions.SendSafe()
-	}
-}
-
-// Flushed reports whether a flush has been applied before (Q-h), and acknowledges it if so.
-func (c *Caps) Flushed(s *sessions.Session, m *wire.CapUpdate) bool {
-	_, done := s.Done.Find(m.FlushTid)
-	if done {
-		c.acknowledge(s, m)
-	}
-	return done
-}
-
-// Flush writes attributes back under a forced wrlock (FW). A size from before a truncation is ignored.
-func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
-	if c.Flushed(s, m) {
-		return
-	}
-	if l := &in.Lock[cache.LockFile]; c.Engine.Force(l, s.ID()) {
-		defer c.Engine.Unforce(l, s.ID())
-	}
-	v := &in.Rec
-	if m.Set&wire.SetSize != 0 && m.TruncSeq == v.TruncSeq && in.IsReg() {
-		c.extend(in, min(m.Attr.Size, v.Reach)) // no range has ever gone beyond Reach
-		if n := len(m.Inline); n > 0 && n <= wire.MaxInlineBytes && uint64(n) == v.Size && !c.Moving(in) {
-			c.storeInline(in, m.Inline)
-		}
-	}
-	v.MergeTimes(m)
-	if m.Set&wire.SetCtime != 0 {
-		v.Ctime = wire.MaxTime(v.Ctime, m.Attr.Ctime)
-	}
-	v.Sparse = v.Sparse || m.Set&wire.SetSparse != 0
-	turns, before := takesTurns(in, m), turnStamp(in)
-	if !turns {
-		PruneRanges(in)
-	}
-	e := c.Updates.Begin()
-	if m.Set&(wire.SetSize|wire.SetMtime|wire.SetCtime) != 0 {
-		e.AddEdit(in)
-	} else {
-		e.AddInode(in)
-	}
-	pos := c.Sessions.Commit(e, s, m.FlushTid, v.Ino, 0)
-	if s.Hurries() {
-		c.Log.Defer(pos)
-	}
-	if turns {
-		in.EnsureFile().Appends = cache.AppendRun{Before: before, Last: pos}
 	}
 }
 

@@ -68,7 +68,7 @@ func (t *Tree) AllocWhiteout(q *request.Request) (wire.Ino, errno.Code) {
 	switch {
 	case q.Op != wire.OpRename || q.RenameFlags&wire.RenameWhiteout == 0:
 		return 0, errno.OK
-	case t.Full():
+	case t.Full() && !q.Acknowledged():
 		return 0, errno.ENOSPC
 	}
 	return t.AllocIno(q)

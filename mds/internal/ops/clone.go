@@ -34,7 +34,7 @@ func (s clone) Plan(q *request.Request) errno.Code {
 		return errno.EINVAL
 	case slices.ContainsFunc(q.Origins, unkept):
 		return errno.ESTALE
-	case s.Full():
+	case s.Full() && !q.Acknowledged():
 		return errno.ENOSPC
 	}
 	q.Locks.X(&q.In.Lock[cache.LockFile])

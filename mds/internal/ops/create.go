@@ -39,7 +39,7 @@ func (s create) Plan(q *request.Request) errno.Code {
 		return e
 	case opensExisting(q):
 		return s.planTarget(q)
-	case q.Dn.IsNull() && s.Full() && !q.Async():
+	case q.Dn.IsNull() && s.Full() && !q.Acknowledged():
 		return errno.ENOSPC
 	case q.Dn.IsNull() && request.CreatedType(q.Request) == record.ModeReg:
 		if e := s.Layouts.Await(q, dir); e != errno.OK {
@@ -102,7 +102,7 @@ func (s create) openExisting(q *request.Request) errno.Code {
 type tmpfile struct{ *Server }
 
 func (s tmpfile) Plan(q *request.Request) (e errno.Code) {
-	if q.In, e = q.Dir(q.Ino); e != errno.OK || s.Full() {
+	if q.In, e = q.Dir(q.Ino); e != errno.OK || s.Full() && !q.Acknowledged() {
 		return cmp.Or(e, errno.ENOSPC)
 	}
 	q.Locks.Rd(&q.In.Lock[cache.LockAuth])

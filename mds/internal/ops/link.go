@@ -27,7 +27,7 @@ func (s link) Plan(q *request.Request) errno.Code {
 		return e
 	case q.In.IsDir():
 		return errno.EPERM
-	case s.Full() && !q.Async():
+	case s.Full() && !q.Acknowledged():
 		return errno.ENOSPC
 	}
 	if q.Dn, e = q.Lookup(dir, q.Name); e != errno.OK {

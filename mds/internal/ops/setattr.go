@@ -24,7 +24,7 @@ func mustMoveInline(q *request.Request) bool { return q.In.Rec.Inline() != nil &
 // must keep the end of an erasure-coded object: that copy is replicated, and no shard is freed.
 func (s setattr) cutNeedsRoom(q *request.Request) bool {
 	in, size := q.In, q.Attr.Size
-	if !s.Full() || q.Replayed || q.Async() || size == 0 || size >= in.Rec.Size || s.Env.OSDMap == nil {
+	if !s.Full() || q.Acknowledged() || size == 0 || size >= in.Rec.Size || s.Env.OSDMap == nil {
 		return false
 	}
 	return s.Env.OSDMap.Pools[in.Rec.Layout().Pool].Coding.Used() && s.Caps.Cover.Keep(in) != nil

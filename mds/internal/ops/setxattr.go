@@ -30,7 +30,7 @@ func (s setxattr) Plan(q *request.Request) errno.Code {
 	switch e := errno.Code(xattr.Check(q.Request, q.In.Rec.Mode)); {
 	case e != errno.OK:
 		return e
-	case q.Op == wire.OpSetxattr && s.Full() && !q.Async():
+	case q.Op == wire.OpSetxattr && s.Full() && !q.Acknowledged():
 		return errno.ENOSPC
 	case q.Xname == record.XattrACLAccess: // the mode mirrors it
 		q.Locks.X(&q.In.Lock[cache.LockAuth])

@@ -52,7 +52,7 @@ type Tables struct {
 	Sessions []Session
 	InoEnd   wire.Ino
 	InoMax   wire.Ino
-	Owing    []wire.Ino // inodes whose statistics may not have reached their parents
+	Owing    []wire.Ino // inodes whose statistics may not have reached their parents, and files being written
 	Moves    []Subtree  // XP6
 	Parts    []Transaction
 }

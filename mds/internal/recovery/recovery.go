@@ -139,7 +139,7 @@ func (r *Recovery) activate() {
 			r.Caps.Reject(s, ino)
 		}
 	}
-	r.Caps.RefreshAll()
+	r.Caps.Activate()
 	r.Cache.EndRecovery()
 	r.regrantBatch()
 	r.Locks.Restore() // only now, because client replay may have created their files

@@ -25,7 +25,7 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 	if issuer.RangeEnd(in, s) == 0 {
 		issued &^= caps.AnyWrite | caps.FileAppend // Fw is never issued before its range is durable
 	}
-	rec.Show(issued)
+	issuer.Assume(rec, issued)
 	issuer.SuspectMapping(s, in, rec)
 	in.NoteCap(rec)
 	if err := in.Caps.Exclusive(); err != nil {

@@ -71,6 +71,7 @@ func (r applier) Finish(resume func()) {
 		}
 	}
 	r.Cache.BeginRecovery()
+	r.Caps.Sizes.Replayed()
 	r.Host.Replayed()
 	r.Cache.FinishReplay(resume)
 }

@@ -19,6 +19,10 @@ type recalled struct{ dirs []*cache.Inode }
 // Async reports whether the client has completed the request under a delegation.
 func (q *Request) Async() bool { return q.Flags&wire.ReqAsync != 0 && !q.Replayed }
 
+// Acknowledged reports whether a program has already seen the request succeed. A lack of space must
+// not fail it then.
+func (q *Request) Acknowledged() bool { return q.Async() || q.Replayed || q.Reclaims() }
+
 // awaitDelegates parks the request while in or its parent is delegated (D2). The holder's own
 // requests arrive in order, and wait only if they could make its next predictions wrong.
 func (q *Request) awaitDelegates(in *cache.Inode) errno.Code {

@@ -108,7 +108,9 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 	if m.Flags&(wire.ReqReplay|wire.ReqRetry) != 0 && m.Op.Mutates() && p.duplicate(s, m) {
 		return
 	}
-	if q := p.New(s, m); q.Async() {
+	if q := p.New(s, m); s.Ending() { // a flush that it carries was refused
+		q.Finish()
+	} else if q.Async() {
 		p.chargeUpdate(q)
 		p.StartAsync(q)
 	} else if len(s.Parked) >= MaxParked && m.Op != wire.OpSetlk { // file locks have their own limit
@@ -312,10 +314,27 @@ func (q *Request) attempt() (e errno.Code) {
 	if len(p.versions) > 0 && !q.acquireVersions() {
 		return q.ParkLocked(WaitLock)
 	}
+	if q.awaitsSize() {
+		return q.ParkLocked(WaitSize)
+	}
 	if !q.checkClaims() {
 		return errno.ESTALE
 	}
 	return q.Handler.Apply(q)
+}
+
+// WaitSize is the reason of a request that waits for the probe of a dead writer's file (R1).
+const WaitSize = "the size of the file is being recovered"
+
+// awaitsSize reports whether the request has locked a size that is not known yet. It is woken when it is.
+func (q *Request) awaitsSize() bool {
+	for i := range q.Locks.Len() {
+		if l := q.Locks.At(i); l.Recovering() {
+			q.p.Caps.AwaitOpen(l.Object().(*cache.Inode), q.Session, q.Waker())
+			return true
+		}
+	}
+	return false
 }
 
 // OnFinish has Finish call fn.

@@ -27,6 +27,12 @@ func (s *Tracker) Loading() (list []wire.Ino) {
 	return list
 }
 
+// AwaitLoads returns a function that reports whether the inodes that are Loading now have been read.
+func (s *Tracker) AwaitLoads() (ended func() bool) {
+	mark := s.loadSeq
+	return func() bool { return len(s.loads) == 0 || s.loads[0].seq > mark }
+}
+
 // Restore takes the Pending list of a replayed segment head.
 func (s *Tracker) Restore(pending []wire.Ino) {
 	s.loads = nil

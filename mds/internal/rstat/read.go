@@ -170,8 +170,8 @@ func (t *Task) awaitThaw() func() bool {
 }
 
 func (t *Task) awaitLoads() func() bool {
-	mark := t.s.loadSeq
-	return func() bool { return len(t.s.loads) == 0 || t.s.loads[0].seq > mark }
+	loaded := t.s.AwaitLoads()
+	return func() bool { return loaded() && !t.s.Probing() }
 }
 
 // awaitTransactions waits for those that a coordinator may already have acknowledged to a client.
