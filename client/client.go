@@ -213,6 +213,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.sessions.Closing = true
 	for _, s := range c.sessions.All() {
 		if s.SendReleases(); s.IsOpen() {
+			s.Renew() // with the last losses
 			s.Send(&wire.SessionClose{})
 		}
 	}

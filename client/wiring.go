@@ -102,6 +102,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 
 	env.Wrong, env.BeforeWait, env.AfterUnlock = cfg.Wrong, sessions.BeforeWait, func() { sessions.Flush(); data.Send() }
 	sessions.Cache, inodes.Unused = &dispatcher{c.recovery, c}, c.trim.Unused
+	sessions.Status = status{c}
 	requests.Replies, requests.HeardAt, replies.Delegated = replies, caps.HeardAt, changes.Granted
 	caps.Data, caps.Cache, caps.Delegations, caps.Quotas, caps.Inline = data, c.trim, changes, quotas, inlines.Apply
 	if cfg.CacheDir != "" {

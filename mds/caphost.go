@@ -53,3 +53,5 @@ func (r capHost) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
 func (r capHost) ProbeSize(in *cache.Inode, limit uint64, done func(uint64)) {
 	r.data.ProbeSize(in, limit, done)
 }
+
+func (r capHost) Abandoned(mount string, in *cache.Inode) { r.losses.Abandoned(mount, in) }

@@ -35,6 +35,8 @@ type SessionInfo struct {
 
 	AuthKey  string `json:"auth_key,omitempty"`  // the name of its key
 	AuthPath string `json:"auth_path,omitempty"` // to which that key is confined, such as a volume
+
+	BlockedBy string `json:"blocked_by,omitempty"` // the OSD that does not answer it, while others wait for it
 }
 
 // DumpSessions lists the sessions, evicted ones whose caches may live on included.
@@ -48,6 +50,9 @@ func (r *Rank) DumpSessions() []SessionInfo {
 		out = append(out, SessionInfo{Client: s.Instance.String(), Key: fmt.Sprintf("%x", s.ID()), Host: s.Mount(), PID: s.PID(), State: s.State().String(),
 			Caps: s.Caps.Len(), Leases: s.Leases.Len(), Parked: len(s.Parked), Unsafe: s.Unsafe(), Asked: asked[s.ID()],
 			RenewSec: (r.env.Now - s.LastRenew) / 1e9, Queued: s.Queued()})
+		if b := s.Blocked(); asked[s.ID()] > 0 && b.At != 0 && r.env.Now-b.At <= r.sessions.Times.Revoke && b.OSD != wire.NoOSD {
+			out[len(out)-1].BlockedBy = fmt.Sprintf("osd.%d", b.OSD)
+		}
 		if info := &out[len(out)-1]; s.Key != nil {
 			info.AuthKey, info.AuthPath = s.Key.Name, s.Key.Path
 		}

@@ -26,6 +26,7 @@ type Effects struct {
 
 	AllowSnapshots bool     // ask the monitors to set FSMap.Snapshots; a refusal is SnapshotsRefused
 	Events         []string // for the monitors' log
+	ClientEvents   []ClientEvent
 }
 
 // MaxStepWork bounds Effects.Work. The simulator fails a step that does more.

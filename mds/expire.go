@@ -76,6 +76,7 @@ func (r *Rank) stop() {
 // tables is the head of a segment.
 func (r *Rank) tables() *record.Tables {
 	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.txns.Records()}
+	t.Parts = append(t.Parts, r.sessions.Absences.Row())
 	t.Sessions = r.sessions.Records()
 	t.Owing = append(r.stats.Pending(), r.caps.Sizes.Uncertain()...)
 	for _, m := range r.subtrees.Sorted() {

@@ -61,7 +61,8 @@ func (r migrateHost) Imported(in *cache.Inode, isRoot bool) { r.placer.Imported(
 func (r *Rank) retire() {
 	r.evacuator.Run()
 	r.requests.Settle()
-	if r.txns.Len() > 0 || !r.evacuator.Done(r.sessions.All()) {
+	// Only this rank can tell a client that it has evicted which of its requests took effect.
+	if r.txns.Len() > 0 || r.sessions.Absences.Awaited() || !r.evacuator.Done(r.sessions.All()) {
 		return
 	}
 	r.env.Infof("rank %d stops: there should be %d ranks, and it owns nothing", r.cfg.Rank, r.env.FSMap.MaxRanks)

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
+	"github.com/capstan-fs/capstan/mds/internal/losses"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
@@ -81,6 +82,7 @@ type Rank struct {
 	recall      *recall.Recaller
 	locks       *locksvc.Service
 	quotas      *quota.Service
+	losses      *losses.Reporter
 
 	// requests
 	requests  *request.Pipeline
@@ -117,6 +119,7 @@ func newRank(cfg Config, warm standby.Handover) *Rank {
 	r.txns = &crossrank.Manager{} // initRequests completes it
 	r.initSessions()
 	r.initReplicas()
+	r.initLosses()
 	r.initCaps()
 	r.initRequests()
 	r.initDelegations()

@@ -69,6 +69,7 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 	switch m := ev.Msg.(type) {
 	case *wire.Renew:
 		r.sessions.Renew(s, m)
+		r.losses.Reported(s.Mount(), m.Losses)
 	case *wire.SessionClose:
 		r.sessions.Close(s, ev.Tid)
 	case *wire.CapUpdate:
@@ -121,4 +122,15 @@ func (r sessionHost) Greeting(s *sessions.Session) (*wire.SessionOpened, journal
 func (r sessionHost) QuietEnded() {
 	r.caps.RefreshAll()
 	r.replicas.FragStats.QuietEnded()
+}
+
+func (r sessionHost) BurnedInos() sessions.InoRange {
+	first, end := r.inos.BurnedRange()
+	return sessions.InoRange{Next: max(first, wire.FirstFreeIno), End: end}
+}
+
+func (r sessionHost) Released(ino wire.Ino) {
+	if in := r.cache.Inode(ino); in != nil {
+		r.strays.Consider(in)
+	}
 }

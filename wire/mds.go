@@ -146,6 +146,27 @@ type Renew struct {
 	Seq      uint64
 
 	ClockSkewMs int64 `wire:"optional,3"` // how far the client's clock is ahead of the rank's, at least
+
+	Reclaimed bool     `wire:"optional,5"` // the client has nothing left to reclaim
+	WaitsFor  *OSDWait `wire:"optional,5"`
+	Losses    []Loss   `wire:"optional,5"` // those that no acknowledged renewal has carried
+}
+
+// OSDWait describes a client's oldest object operation, if that is overdue.
+type OSDWait struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	OSD      OSDID    // NoOSD: its PG has no primary
+}
+
+// MaxLosses limits those of one renewal.
+const MaxLosses = 128
+
+// Loss is an entry of `capstan lost`, for the cluster's events.
+type Loss struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Path     string   // below the root of the mount
+	What     string
+	Cause    string
 }
 
 // RenewAck names the renewal that it answers. Stale: the session had gone stale, caps may
@@ -292,8 +313,8 @@ const (
 	ReqParted                         // who asks knows Parted
 	ReqAsync                          // completed at Attr.Ctime under a delegation; a create names GivenIno
 	ReqReadAhead                      // lookup, readdir: files without a writer come with Fr, Fc and any inline data
-	// ReqReclaim repeats an asynchronous request, a setlk or an open for writing up to Attr.Size of an
-	// evicted session. It fails with ESTALE if another client has used the inode since.
+	// ReqReclaim repeats an acknowledged request, a setlk or an open for writing up to Attr.Size of an
+	// evicted session. It fails with ESTALE if another client has changed or locked the inode since.
 	ReqReclaim
 	ReqPrefetch // lookup, readdir: nobody waits for it, so it fails with EBUSY rather than recall a delegation
 )
@@ -397,6 +418,9 @@ type Reply struct {
 	Held bool `wire:"optional,3"` // getattr: Request.HoldUs is granted
 
 	Snap *SnapReply `wire:"optional,3"`
+
+	// MissedSnapshot answers ReqReclaim. It names the newest snapshot that lacks the reclaimed change.
+	MissedSnapshot string `wire:"optional,5"`
 }
 
 // Attr is what stat shows.

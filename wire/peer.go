@@ -57,6 +57,9 @@ type Export struct {
 	Header   []byte   // … of its contents
 	Lockers  []uint64 // sessions that hold or await file locks there: each has said LocksComing before this is answered
 	Bounds   []Bound  // directories of third ranks, or of the receiver, whose names are below it and go along
+
+	Barrier Epoch  `wire:"optional,5"` // has every fence that the exporter knows of
+	Claims  []byte `wire:"optional,5"` // the record of what evicted clients may reclaim there
 }
 
 // WireVersion is 3 since bounds below move along.

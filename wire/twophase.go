@@ -90,6 +90,8 @@ type Prepare struct {
 	Inodes   []InodeChange
 	Ascents  []Ascent
 	First    bool // no rank has prepared yet: it may wait for what others must let go of
+
+	Fence Epoch `wire:"optional,5"` // of the evicted session whose request is reclaimed; else 0
 }
 
 // WireVersion is 2 since directories have copies.

@@ -12,7 +12,7 @@ var rankLayers = []string{
 	"stamp objio output mdlog inonum record",
 	"load cache update purge dirfrag subtree",
 	"replica rstat census snaptable cover holds",
-	"confine sessions issuer recall",
+	"confine claims sessions issuer recall losses",
 	"request ranktest guard deadlock locksvc quota",
 	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement rebalance retire",

@@ -28,14 +28,22 @@ func (d *Daemon) allowSnapshots() {
 }
 
 // reportEvents adds texts to the monitors' event log. The rank has logged them too.
-func (d *Daemon) reportEvents(texts []string) {
+func (d *Daemon) reportEvents(command string, texts []string) {
 	ctx, cancel := context.WithTimeout(d.ctx, time.Minute)
 	defer cancel()
-	args, err := json.Marshal(append([]string{"snapshot-events"}, texts...))
+	args, err := json.Marshal(append([]string{command}, texts...))
 	if err == nil {
 		_, err = d.mon.Call(ctx, &wire.MonCommand{Args: args})
 	}
 	if err != nil {
 		d.log.Warn().Err(err).Msg("cannot add to the cluster's events")
 	}
+}
+
+func (d *Daemon) reportClientEvents(events []mds.ClientEvent) {
+	var words []string
+	for _, e := range events {
+		words = append(words, e.Mount, e.Text)
+	}
+	d.reportEvents("client-events", words)
 }

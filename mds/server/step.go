@@ -185,7 +185,10 @@ func (d *Daemon) step(ev mds.Event) {
 		d.wg.Go(d.allowSnapshots)
 	}
 	if events := eff.Events; len(events) > 0 {
-		d.wg.Go(func() { d.reportEvents(events) })
+		d.wg.Go(func() { d.reportEvents("snapshot-events", events) })
+	}
+	if events := eff.ClientEvents; len(events) > 0 {
+		d.wg.Go(func() { d.reportClientEvents(events) })
 	}
 	if eff.State != d.state {
 		d.stateChanged(eff.State)

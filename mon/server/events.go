@@ -58,7 +58,7 @@ func (d *Daemon) logCommand(c access.Command) {
 	if strings.HasSuffix(c.Line, " ls") { // such as the list of keys, which is audited too
 		return
 	}
-	if strings.HasPrefix(c.Line, snapshotEvents) && c.Result == "ok" {
+	if (strings.HasPrefix(c.Line, snapshotEvents) || strings.HasPrefix(c.Line, clientEvents)) && c.Result == "ok" {
 		return
 	}
 	subject, severity := "key "+c.Key, eventlog.Info
@@ -158,10 +158,13 @@ func (d *Daemon) LogWarnings(source eventlog.Source, current []eventlog.Warning)
 	return d.commit(&mon.LogEvents{At: eventlog.TimeOf(time.Now()), Raised: raised, Cleared: cleared})
 }
 
-// snapshotEvents is the command by which rank 0 adds events.
-const snapshotEvents = "snapshot-events"
+// By these commands ranks add events.
+const (
+	snapshotEvents = "snapshot-events" // takes texts
+	clientEvents   = "client-events"   // takes pairs of a mount and a text
+)
 
-// eventsCommand takes it, and the command "events", whose argument is an eventlog.Query; with mu held.
+// eventsCommand takes them, and the command "events", whose argument is an eventlog.Query; with mu held.
 func (d *Daemon) eventsCommand(c *msgr.Conn, f *msgr.Frame) bool {
 	m, ok := f.Msg.(*wire.MonCommand)
 	var words []string
@@ -173,6 +176,13 @@ func (d *Daemon) eventsCommand(c *msgr.Conn, f *msgr.Frame) bool {
 			d.logEvent(time.Now(), eventlog.MDS, eventlog.Warn, "snapshots", text)
 		}
 		_ = c.Send(f.Tid, &wire.MonCommandReply{}) // a lost reply repeats the events at worst
+		return true
+	}
+	if words[0] == clientEvents {
+		for pairs := words[1:]; len(pairs) >= 2; pairs = pairs[2:] {
+			d.logEvent(time.Now(), eventlog.Client, eventlog.Warn, pairs[0], pairs[1])
+		}
+		_ = c.Send(f.Tid, &wire.MonCommandReply{}) // likewise
 		return true
 	}
 	if len(words) != 2 || words[0] != "events" {

@@ -47,8 +47,12 @@ func (o outage) cutOff() {
 	o.must(errors.Join(f.write(large("mine"), 0), f.close()))
 }
 
-// evict returns when the peer has got that file.
-func (o outage) evict() { o.peer.expect("contested", []byte{}) }
+// evict returns when the peer has changed that file.
+func (o outage) evict() {
+	if err := errors.Join(o.peer.writeFile("contested", []byte("theirs")), o.peer.sync()); err != nil {
+		o.Error(err)
+	}
+}
 
 // comeBack reconnects the client, and checks what it then lists as lost besides the contested data.
 func (o outage) comeBack(want ...string) {
@@ -112,13 +116,12 @@ func TestEvictionCostsOnlyTheContestedFile(t *testing.T) {
 			o.Errorf("the peer locks the locked file: %v", err)
 		}
 		o.must(locked.close())
-		o.away.expect("contested", []byte{})
+		o.away.expect("contested", []byte("theirs"))
 	})
 }
 
-func TestFileThatAnotherClientHasUsedIsNotWrittenBack(t *testing.T) {
+func TestFileThatAnotherClientHasChangedIsNotWrittenBack(t *testing.T) {
 	uses := map[string]func(o outage) (want []byte){
-		"read":    func(o outage) []byte { o.peer.expect("f", []byte{}); return []byte{} },
 		"written": func(o outage) []byte { o.must(o.peer.writeFile("f", []byte("peer"))); return []byte("peer") },
 		"removed": func(o outage) []byte { o.must(o.peer.remove("f")); return nil },
 		"truncated": func(o outage) []byte {

@@ -110,6 +110,9 @@ func evictEditor(o outage, seed uint64, returned func(*rand.Rand)) (*editor, err
 	}
 	e.setCut(true)
 	o.net.reset(e.host)
+	if seed%3 == 0 { // the changes that had only an early reply are lost too
+		o.failOver()
+	}
 	o.evict()
 	instance := e.Instance()
 	e.setCut(false)
@@ -134,16 +137,30 @@ func TestEvictionAtAnyMomentGoesUnnoticed(t *testing.T) {
 	})
 }
 
-func TestFaultDuringAReclaimLosesNothingSilently(t *testing.T) {
+// The rank fails during the reclaim. In half of the seeds the client misses that, and is evicted again.
+func TestFailoverDuringAReclaimLosesNothing(t *testing.T) {
 	forSeeds(t, 12, func(c *cluster, seed uint64) {
 		o := newOutage(c)
 		e, err := evictEditor(o, seed, func(rng *rand.Rand) {
 			time.Sleep(upTo(rng, 15*time.Millisecond))
-			if rng.IntN(2) == 0 {
-				restartRank(c, rng)
-			} else {
-				o.command("blocklist", "add", o.away.Instance().String())
-			}
+			o.away.setCut(seed%4 < 2)
+			o.failOver()
+			o.away.setCut(false)
+		})
+		o.must(err)
+		o.expectLosses(nil)
+		if list := e.differences(o.peer); len(list) > 0 {
+			o.Errorf("the peer reads %q", list)
+		}
+	})
+}
+
+func TestOperatorsFenceDuringAReclaimLosesNothingSilently(t *testing.T) {
+	forSeeds(t, 6, func(c *cluster, seed uint64) {
+		o := newOutage(c)
+		e, err := evictEditor(o, seed, func(rng *rand.Rand) {
+			time.Sleep(upTo(rng, 15*time.Millisecond))
+			o.command("blocklist", "add", o.away.Instance().String())
 		})
 		if errors.Is(err, client.ErrInterrupted) {
 			o.Fatalf("a call hangs: %v", err)

@@ -58,6 +58,9 @@ func (in *Inode) Reapply(old wire.Attr, set wire.SetMask, timeSeq uint32) {
 	in.SaveSetAttrs()
 }
 
+// ForgetTruncations follows an eviction. The rank may have lost one that it had answered.
+func (in *Inode) ForgetTruncations() { in.TruncSeq = 0 }
+
 // PredictShrink applies the size of an asynchronous truncation. TruncSeq comes with the next caps: a
 // predicted one would stay ahead of the rank's if the request were lost.
 func (in *Inode) PredictShrink(size uint64, now wire.Time) {

@@ -21,13 +21,15 @@ const (
 	Data  = "data"
 	Attrs = "size and times"
 	Locks = "locks"
+	// Snapshot: the file is whole, but a snapshot that was taken during an eviction lacks its changes.
+	Snapshot = "snapshot"
 )
 
 // Loss is something that a call had reported as done, and that the file system does not have.
 type Loss struct {
 	Time  time.Time `json:"time"`
 	Path  string    `json:"path"`            // below the root of the mount, as last known
-	What  string    `json:"what"`            // "data", "size and times", "locks", or an operation such as "rename"
+	What  string    `json:"what"`            // "data", "size and times", "locks", "snapshot", or an operation such as "rename"
 	Bytes uint64    `json:"bytes,omitempty"` // of data
 	Cause string    `json:"cause"`
 	UID   uint32    `json:"uid"` // the owner of the file, or the caller of the operation
@@ -128,6 +130,18 @@ func (l *Log) Report() Report {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Report{Losses: append([]Loss{}, l.report.Losses...), Omitted: l.report.Omitted}
+}
+
+// From returns the losses from the nth on that fit into a renewal, and the number of the next.
+func (l *Log) From(n uint64) (list []wire.Loss, next uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n = max(n, l.report.Omitted)
+	rest := l.report.Losses[n-l.report.Omitted:]
+	for _, x := range rest[:min(len(rest), wire.MaxLosses)] {
+		list = append(list, wire.Loss{Path: x.Path, What: x.What, Cause: x.Cause})
+	}
+	return list, n + uint64(len(list))
 }
 
 // Any reports whether anything was lost.

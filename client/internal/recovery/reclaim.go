@@ -2,23 +2,23 @@ package recovery
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/delegation"
-	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
-	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// reclaim finishes the work of evicted sessions through new ones, as far as no other client has used
+// reclaim finishes the work of evicted sessions through new ones, as far as no other client has changed
 // the inodes since (K3). Meanwhile the cache answers nothing and other requests are held back, so that
 // no caller sees its own changes missing.
 type reclaim struct {
@@ -30,6 +30,8 @@ type reclaim struct {
 	changes   []*strandedChange // in the order of each session
 	postponed []*request.Call   // to be started at the end
 	lostLocks bool
+	lostNames map[entryName]bool // that a lost change has named
+	missed    map[string]bool    // paths for which a snapshot has been reported
 }
 
 // evictedSession is what the rank has said about one.
@@ -39,36 +41,31 @@ type evictedSession struct {
 	flushes             []*session.Entry
 }
 
-// strandedChange is a request that was not known to be durable.
-type strandedChange struct {
-	*session.Entry
-	call    *request.Call
-	rank    *evictedSession
-	path    string
-	inodes  [4]*inode.Inode // as request.Call.Awaits
-	settled bool
-}
-
-func (ch *strandedChange) applied() bool {
-	_, ok := ch.rank.applied[ch.Tid]
-	return ok
-}
-
-// beginReclaim takes over all that the sessions have in progress. Without inherit it is lost.
+// beginReclaim takes over all that the sessions have in progress, and what an earlier reclaim has not
+// finished. Without inherit it is lost.
 func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
-	next := &reclaim{Recovery: r, forgotten: make(chan struct{}), ranks: map[*session.Session]*evictedSession{},
-		files: map[*inode.Inode]*strandedFile{}}
-	if old := r.reclaim; old != nil {
+	next := &reclaim{Recovery: r, ranks: map[*session.Session]*evictedSession{}, files: map[*inode.Inode]*strandedFile{},
+		lostNames: map[entryName]bool{}, missed: map[string]bool{}}
+	if old := r.reclaim; old != nil && inherit {
+		old.takeFlushes(false)
+		*next = *old
+		next.ranks = maps.Clone(old.ranks)
+	} else if old != nil {
 		old.end(o)
 		next.postponed = old.postponed
 	}
+	next.forgotten = make(chan struct{})
 	next.postpone(r.Sessions.TakeHeld()...)
 	r.reclaim = next
+	for _, s := range r.Sessions.All() {
+		if rank := next.ranks[s]; rank == nil || rank.answered {
+			next.ranks[s] = &evictedSession{answered: !s.Known || !inherit}
+		}
+	}
 	for in := range r.Inodes.All {
 		next.strand(in)
 	}
 	for _, s := range r.Sessions.All() {
-		next.ranks[s] = &evictedSession{answered: !s.Known || !inherit}
 		next.takeRequests(o, s)
 	}
 	return next
@@ -83,34 +80,6 @@ func (r *reclaim) postpone(calls ...*session.Call) {
 			r.postponed = append(r.postponed, request.Of(cl))
 		}
 	}
-}
-
-func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
-	kept, reads := s.TakeAll()
-	for _, e := range kept {
-		if e.Call == nil {
-			r.ranks[s].flushes = append(r.ranks[s].flushes, e)
-			continue
-		}
-		cl := request.Of(e.Call)
-		if !e.Early && (cl.Reclaims || !s.Known) {
-			r.postpone(e.Call)
-			continue
-		}
-		ch := &strandedChange{Entry: e, call: cl, rank: r.ranks[s], inodes: cl.Awaits,
-			path: r.Replies.PathOf(cl.Req)}
-		for _, in := range ch.inodes {
-			if in != nil {
-				in.Ref()
-			}
-		}
-		if !e.Early && cl.Progress != nil {
-			cl.Progress.Stage = mountstate.Uncertain
-		}
-		r.changes = append(r.changes, ch)
-		cl.Settled(o, 0)
-	}
-	r.postpone(reads...)
 }
 
 func (r *reclaim) opened(s *session.Session, m *wire.SessionOpened) {
@@ -141,12 +110,8 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 	if r.over() {
 		return
 	}
-	r.takeFlushes()
-	for _, ch := range r.changes {
-		if ch.Early && !r.over() {
-			ch.settled = ch.applied() || r.replay(o, ch)
-		}
-	}
+	r.takeFlushes(true)
+	r.repeatChanges(o)
 	r.restoreFiles(o)
 	if r.over() {
 		return
@@ -164,14 +129,14 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 // awaitRanks waits for those that may have a part of the work.
 func (r *reclaim) awaitRanks(o *op.Op) {
 	needed := map[*evictedSession]bool{}
-	for in := range r.files {
-		needed[r.ranks[in.At]] = true
+	for _, f := range r.files {
+		needed[f.rank] = true
 	}
 	for _, ch := range r.changes {
 		needed[ch.rank] = true
 	}
 	for s, rank := range r.ranks {
-		for needed[rank] && !rank.answered && !r.over() && !op.Fired(r.Env.Closed) {
+		for (needed[rank] || len(rank.flushes) > 0) && !rank.answered && !r.over() && !op.Fired(r.Env.Closed) {
 			changed, opened := r.Sessions.Net.Changed(), s.Changed.Next()
 			if s.Gone() {
 				break
@@ -187,71 +152,66 @@ func (r *reclaim) awaitRanks(o *op.Op) {
 	}
 }
 
-// takeFlushes takes back those that did not take effect, unless the rank recovers their size itself.
-func (r *reclaim) takeFlushes() {
+// takeFlushes takes back those that did not take effect. Without all, it leaves those of the ranks that
+// have yet to say which.
+func (r *reclaim) takeFlushes(all bool) {
 	for _, rank := range r.ranks {
+		if !all && !rank.answered {
+			continue
+		}
 		for _, e := range rank.flushes {
 			f := r.files[r.Inodes.Get(e.Flush.Ino)]
-			if _, applied := rank.applied[e.Tid]; applied || e.Recoverable || f == nil {
-				continue
-			}
-			f.unstored, f.set = true, f.set|e.Flush.Set
-			if len(e.Flush.Inline) > 0 {
-				f.data = slices.Insert(f.data, 0, extent.Extent{Data: e.Flush.Inline})
+			if _, applied := rank.applied[e.Tid]; !applied && f != nil {
+				f.retake(e, rank)
 			}
 		}
 		rank.flushes = nil
 	}
 }
 
-// ask runs a request of the reclaim itself. If it succeeds, then runs before any later message is handled.
-func (r *reclaim) ask(o *op.Op, req *wire.Request, then func()) error {
-	in := r.Inodes.Directory(req.Ino)
-	s, ino := r.Requests.Route(req, in)
-	if r.over() || r.ranks[s] == nil || !r.ranks[s].inherited {
-		return op.ErrLost
-	}
+// newCall makes a request of the reclaim itself. If it succeeds, then runs before any later message is
+// handled. then may be nil.
+func (r *reclaim) newCall(req *wire.Request, then func(*wire.Reply)) *request.Call {
 	cl := r.Requests.New(req)
 	cl.Abandoned = true
 	if req.Op == wire.OpSetlk {
 		cl = r.Locks.NewCall(req, nil)
 	}
 	record := cl.OnReply
-	cl.Reclaims, o.Ino = true, req.Ino
+	cl.Reclaims = true
 	cl.OnReply = func(in *inode.Inode) {
 		if record != nil {
 			record(in)
 		}
 		if then != nil && cl.Reply.Errno == 0 {
-			then()
+			then(cl.Reply)
 		}
 	}
-	r.Requests.StartOn(cl, in, s, ino)
+	return cl
+}
+
+// ask runs such a call, if the rank that had the work remembers the evicted session. The inode may have
+// moved to another rank since.
+func (r *reclaim) ask(o *op.Op, origin *evictedSession, cl *request.Call) error {
+	if r.over() || origin == nil || !origin.inherited {
+		return op.ErrLost
+	}
+	in := r.Inodes.Directory(cl.Req.Ino)
+	s, ino := r.Requests.Route(cl.Req, in)
+	o.Ino = cl.Req.Ino
+	r.Requests.Restart(cl, s, ino)
 	return r.Requests.Finish(o, cl)
 }
 
-// replay repeats an asynchronous request on the inodes that it was completed on.
-func (r *reclaim) replay(o *op.Op, ch *strandedChange) bool {
-	req, in, replaced := *ch.call.Req, ch.inodes[2], ch.inodes[3]
-	if in == nil { // the rank had answered it, and its successor has lost it
-		return false
+// noteSnapshot reports a snapshot that lacks what a reply has accepted, once for each path.
+func (r *reclaim) noteSnapshot(m *wire.Reply, path string, uid uint32) {
+	if m.MissedSnapshot == "" || r.missed[path] {
+		return
 	}
-	req.Flags, req.Expect = wire.ReqReclaim, nil
-	switch req.Op {
-	case wire.OpCreate:
-		req.Want, req.OpenFlags = 0, req.OpenFlags|syscall.O_EXCL
-	case wire.OpUnlink, wire.OpRmdir:
-		req.Expect = &wire.Expect{Name: new(in.Ino)}
-	case wire.OpRename:
-		req.Expect = (&wire.Expect{Name: new(in.Ino), NewName: new(wire.Ino)})
-		if replaced != nil {
-			*req.Expect.NewName = replaced.Ino
-			if !r.restore(o, r.files[in]) || r.Data.Settle(o, in) != nil || r.Data.Losses.TakeUnreported(o, in.Ino) != nil {
-				return false
-			}
-		}
-	}
-	return r.ask(o, &req, nil) == nil
+	r.missed[path] = true
+	cause := fmt.Errorf("the snapshots up to %q were taken while this mount was evicted, and lack its last changes", m.MissedSnapshot)
+	r.Data.Losses.Add(loss.Loss{Path: path, What: loss.Snapshot, UID: uid}, nil, cause)
+	r.Env.Log.Warn().Err(cause).Str("file", path).Msg("a snapshot is incomplete")
 }
 
 func (r *reclaim) restoreFiles(o *op.Op) {
@@ -274,7 +234,7 @@ func (r *reclaim) restoreFiles(o *op.Op) {
 
 // end reports all that has not been reclaimed, and decides on the unanswered changes.
 func (r *reclaim) end(o *op.Op) {
-	r.takeFlushes()
+	r.takeFlushes(true)
 	emptied := map[string]bool{}
 	for _, f := range r.files {
 		r.lose(f)
@@ -285,13 +245,13 @@ func (r *reclaim) end(o *op.Op) {
 	var again []*request.Call
 	for _, ch := range r.changes {
 		switch cl := ch.call; {
-		case ch.Early && (ch.settled || ch.applied()):
-		case ch.Early:
+		case ch.acknowledged && (ch.repeated || ch.applied()):
+		case ch.acknowledged:
 			r.Replies.Lost(o, cl.Req, ch.path, op.ErrLost)
 		case ch.applied(): // this stands in for the lost reply
 			m := &wire.Reply{Tid: cl.Req.Tid}
 			if op := cl.Req.Op; delegation.MakesInode(op) || op == wire.OpTmpfile || op == wire.OpLink {
-				m.Far = &wire.Far{Ino: ch.rank.applied[ch.Tid], Rank: cl.Session.Rank, Type: delegation.CreatedType(cl.Req)}
+				m.Far = &wire.Far{Ino: ch.rank.applied[ch.tid], Rank: cl.Session.Rank, Type: delegation.CreatedType(cl.Req)}
 			}
 			r.Replies.Complete(o, cl, m)
 		case ch.rank.inherited && !r.lostLocks && (cl.Req.Op != wire.OpRename || !emptied[ch.path]):

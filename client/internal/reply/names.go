@@ -129,6 +129,9 @@ func (a *Applier) renamed(cl *request.Call, from, to *inode.Inode) {
 	}
 	source, knowsSource := from.Believes(r.Name)
 	target, knowsTarget := to.Believes(r.NewName)
+	if target != 0 || !knowsTarget {
+		cl.Replacer = source
+	}
 	oneRank := from.At == to.At && !from.HasParts() && !to.HasParts()
 	known := r.RenameFlags&wire.RenameWhiteout == 0 && knowsSource && knowsTarget && source != 0 && oneRank
 	if to.At != cl.Session || to.HasParts() {

@@ -40,9 +40,10 @@ type Sender struct {
 // Call is a request with what the cache needs to judge its reply.
 type Call struct {
 	session.Call
-	Target *inode.Inode // of the reply, with a reference that Finish passes to the caller
-	Age    dentry.Age   // of a listing
-	Replay bool         // the rank's next holder has yet to run it again
+	Target   *inode.Inode // of the reply, with a reference that Finish passes to the caller
+	Age      dentry.Age   // of a listing
+	Replacer wire.Ino     // the inode that a rename has moved, unless the new name is known to have been free
+	Replay   bool         // the rank's next holder has yet to run it again
 
 	// Awaits are the directories, the inode and the replaced inode of an asynchronous request. They
 	// are referenced until the rank has run it.

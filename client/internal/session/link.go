@@ -70,7 +70,7 @@ func (s *Session) run() {
 		ready := state == clustermap.RankActive || s.Known &&
 			(state == clustermap.RankReconnect || state == clustermap.RankRejoin || state == clustermap.RankClientReplay)
 		if s.Gone() {
-			s.leave(o)
+			s.missedStop(o)
 		}
 		if !ready || addr == "" {
 			o.Await(changed)

@@ -25,6 +25,13 @@ func (s *Session) Kept() []*Entry {
 	return slices.DeleteFunc(slices.Clone(s.kept), func(e *Entry) bool { return e.dropped })
 }
 
+// inTurn returns them in the order in which they took effect.
+func (s *Session) inTurn() []*Entry {
+	kept := s.Kept()
+	slices.SortStableFunc(kept, func(a, b *Entry) int { return cmp.Compare(a.turn, b.turn) })
+	return kept
+}
+
 // TakeBack removes an unanswered request and returns it, or nil.
 func (s *Session) TakeBack(tid wire.Tid) *Call {
 	if e := s.find(tid); e != nil && !e.Early {
@@ -36,9 +43,9 @@ func (s *Session) TakeBack(tid wire.Tid) *Call {
 	return cl
 }
 
-// TakeAll removes and returns everything that is in flight.
+// TakeAll removes and returns everything that is in flight, the changes in the order of a replay.
 func (s *Session) TakeAll() (kept []*Entry, reads []*Call) {
-	kept, reads = s.Kept(), s.Reads()
+	kept, reads = s.inTurn(), s.Reads()
 	s.drop(kept...)
 	clear(s.reads)
 	return kept, reads
@@ -71,9 +78,7 @@ func (s *Session) resend(o *op.Op, flags wire.ReqFlags) {
 // replay sends what is not durable in the order in which it took effect. A request that had to wait
 // was answered after later ones, and may depend on them.
 func (s *Session) replay(o *op.Op) {
-	kept := s.Kept()
-	slices.SortStableFunc(kept, func(a, b *Entry) int { return cmp.Compare(a.turn, b.turn) })
-	for _, e := range kept {
+	for _, e := range s.inTurn() {
 		if e.Flush != nil {
 			e.Flush.Replay = true
 			s.resendFlush(e)

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"maps"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -57,6 +56,7 @@ type Session struct {
 	renewSeq uint64
 	renewed  int64
 	renewals map[uint64]int64 // when each was sent
+	losses   lossCursor
 
 	queued    atomic.Bool
 	lingering atomic.Int32 // asynchronous requests and inline flushes that wait for others
@@ -191,33 +191,16 @@ func (s *Session) extend(sent int64, wall wire.Time) {
 	s.Clock.observe(wall, sent, s.env.Now())
 }
 
-// RenewDue reports whether Renew would send a message.
-func (s *Session) RenewDue() bool {
-	return s.IsOpen() && s.Validity != 0 && s.env.Now()-s.renewed >= s.Validity/3
-}
+// patience is how many validities a retiring rank waits for a client that it has evicted, less a margin.
+const patience = 18
 
-// Renew asks the rank to extend the validity, if that is due. It is called exclusively.
-func (s *Session) Renew() {
-	if s.RenewDue() {
-		s.renewed, s.renewSeq = s.env.Now(), s.renewSeq+1
-		s.renewals[s.renewSeq] = s.renewed
-		s.Send(&wire.Renew{Seq: s.renewSeq, ClockSkewMs: s.Clock.skew.Milliseconds()})
+// missedStop ends the session with a rank that has stopped without closing it. After a long silence the
+// rank may have evicted the client instead, and nothing that is in flight may count as durable.
+func (s *Session) missedStop(o *op.Op) {
+	if s.Known && s.Validity != 0 && s.env.Now() > s.Valid+patience*s.Validity {
+		s.set.Cache.Evicted(o, true)
 	}
-}
-
-func (s *Session) onRenewAck(m *wire.RenewAck) {
-	s.set.RaiseBarrier(m.Barrier) // the rank also sends one unasked, after a fence
-	sent, ok := s.renewals[m.Seq]
-	if !ok {
-		return
-	}
-	maps.DeleteFunc(s.renewals, func(seq uint64, _ int64) bool { return seq <= m.Seq })
-	lapsed := m.Stale || !s.Usable()
-	if lapsed {
-		s.set.Cache.Lapsed(s, m.Stale)
-	}
-	s.extend(sent, m.Wall)
-	s.set.Wake(lapsed)
+	s.leave(o)
 }
 
 // leave ends the session with a rank that has stopped for good. That rank owned nothing any more, and

@@ -87,6 +87,7 @@ type Set struct {
 	Env      *op.Env
 	Net      Network
 	Cache    Cache
+	Status   Status // may be nil
 	Host     string
 	Optional wire.ClientFeatures // announced besides Features
 	Identity *wire.Identity
@@ -99,6 +100,8 @@ type Set struct {
 	Denial   error         // why the cluster will never admit this client again
 	Reclaim  chan struct{} // set while the work of evicted sessions is reclaimed, and closed at the end
 	Resumer  Resumer
+
+	evicted wire.Instance // the first whose work is being reclaimed
 
 	all         atomic.Pointer[[]*Session] // by rank
 	barrier     atomic.Uint64
@@ -133,7 +136,7 @@ func (t *Set) With(rank wire.Rank) *Session {
 		if found {
 			return all[i]
 		}
-		s := &Session{Rank: rank, set: t, env: t.Env, renewals: map[uint64]int64{}}
+		s := &Session{Rank: rank, set: t, env: t.Env, previous: t.evicted, renewals: map[uint64]int64{}}
 		s.reads = map[wire.Tid]*Call{}
 		if t.all.CompareAndSwap(old, new(slices.Insert(slices.Clone(all), i, s))) {
 			t.running.Go(s.run)
@@ -191,9 +194,14 @@ func (t *Set) Wake(all bool) {
 // Restart makes the client a new instance without sessions, since a fence covers all ranks. With
 // inherit the ranks are asked what the old instance had got done. Calls wait until EndReclaim.
 func (t *Set) Restart(inherit bool) {
+	if t.evicted = cmp.Or(t.evicted, t.Instance); !inherit {
+		t.evicted = wire.Instance{}
+	}
 	for _, s := range t.All() {
-		s.previous = (wire.Instance{})
-		if inherit {
+		switch {
+		case !inherit:
+			s.previous = wire.Instance{}
+		case t.Reclaim == nil || s.previous == wire.Instance{}: // else its rank still owes the answer about that one
 			s.previous = t.Instance
 		}
 		s.Known, s.State, s.evicted, s.Valid, s.renewed, s.releases = false, None, false, 0, 0, nil
@@ -218,6 +226,10 @@ func (t *Set) TakeHeld() (held []*Call) {
 func (t *Set) EndReclaim() []*Call {
 	close(t.Reclaim)
 	t.Reclaim = nil
+	t.evicted = wire.Instance{}
+	for _, s := range t.All() {
+		s.renewed -= s.Validity // the next renewal lets the rank forget the evicted session
+	}
 	if t.Env.State != nil {
 		t.Env.State.Fenced = false
 	}

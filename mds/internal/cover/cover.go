@@ -31,6 +31,8 @@ type Freeze interface {
 	Unbinding(dn *cache.Dentry)
 	// Undrained reports that a mount has given up its caps on in, but may still have dirty pages.
 	Undrained(in *cache.Inode, mount string)
+	// Abandoned reports that a mount was evicted that may have had changes of in only in its memory.
+	Abandoned(in *cache.Inode, mount string)
 }
 
 // Cover answers for one rank. A nil Cover knows no snapshots.
@@ -60,6 +62,33 @@ func (c *Cover) Closed(in *cache.Inode) *locker.Lock {
 		return nil
 	}
 	return c.Freeze.Closed(in)
+}
+
+// Abandoned is that of the Freeze, if there is one.
+func (c *Cover) Abandoned(in *cache.Inode, mount string) {
+	if c != nil && c.Freeze != nil {
+		c.Freeze.Abandoned(in, mount)
+	}
+}
+
+// TakenSince names the newest snapshot that may contain in and was taken after a fence, or returns "".
+func (c *Cover) TakenSince(in *cache.Inode, fence wire.Epoch) string {
+	if c.unused() {
+		return ""
+	}
+	newest := &wire.Snapshot{}
+	for _, m := range c.of(nil, in) {
+		for _, row := range slices.Backward(c.Table.Rows(m.Root)) {
+			if row.ID > m.ID || row.State != wire.SnapLive {
+				continue
+			}
+			if row.Barrier >= fence && row.ID > newest.ID {
+				newest = row
+			}
+			break
+		}
+	}
+	return newest.Name
 }
 
 // IsRoot reports whether a directory has snapshots, or is about to.

@@ -89,6 +89,11 @@ func (p *part) placeInode(ent *update.Entry, x *inodeChange, dirPath string) {
 		p.Requests.Caps.Cover.Stamp(in)
 	}
 	namespace.Touch(in, p.prepare.Now)
+	if fence := p.prepare.Fence; fence != 0 {
+		rec.ChangedAt(fence - 1)
+	} else {
+		rec.ChangedAt(p.Requests.Caps.Store.Barrier())
+	}
 	if x.Got.None() {
 		rec.Nlink--
 	} else if p.Hooks.GainsLink(&x.InodeChange) {

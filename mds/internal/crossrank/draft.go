@@ -207,7 +207,7 @@ func (d draft) failIf(failed bool, e errno.Code) {
 
 func (d draft) at(rank wire.Rank) *wire.Prepare {
 	if d.parts[rank] == nil {
-		d.parts[rank] = &wire.Prepare{}
+		d.parts[rank] = &wire.Prepare{Fence: d.q.Fence()}
 	}
 	return d.parts[rank]
 }

@@ -266,6 +266,8 @@ func (p *part) checkInode(x *inodeChange) errno.Code {
 		return errno.EAGAIN // a rank has yet to learn of an earlier commit
 	case in.Purging:
 		return errno.ENOENT
+	case p.prepare.Fence != 0 && !p.committed && request.Contested(in, p.prepare.Client, p.prepare.Fence):
+		return errno.ECANCELED
 	case namespace.Rewritten(in, x.Contents) && !p.committed:
 		return errno.ECANCELED
 	case x.Got.None() && in.IsDir() && (in.Dir().Header.Entries != 0 || p.Requests.Caps.Cover.IsRoot(in)):
@@ -274,7 +276,7 @@ func (p *part) checkInode(x *inodeChange) errno.Code {
 		return errno.EPERM
 	case isLink && !namespace.CanLink(in), !x.Got.None() && !namespace.CanRename(in):
 		return errno.EMLINK
-	case isLink && p.Full() && !p.committed:
+	case isLink && p.Full() && !p.committed && p.prepare.Fence == 0:
 		return errno.ENOSPC
 	}
 	return errno.OK

@@ -112,6 +112,13 @@ func (f *freeze) Undrained(in *cache.Inode, mount string) {
 	}
 }
 
+// Abandoned fails the snapshots that contain in. They could lack what was closed before them.
+func (f *freeze) Abandoned(in *cache.Inode, mount string) {
+	for _, m := range f.marks(in) {
+		f.refusals[m.Root] = fmt.Sprintf("the mount %s was evicted before it had stored its changes of %q", mount, f.Ancestors.Path(in))
+	}
+}
+
 func (f *freeze) Closed(in *cache.Inode) *locker.Lock {
 	if f.isnap.open() || !f.covers(in) {
 		return nil

@@ -55,6 +55,11 @@ func (t *Table) Next() wire.Ino { return t.next }
 // Burned reports whether ino will never be allocated, so that a replayed create may have it back.
 func (t *Table) Burned(ino wire.Ino) bool { return ino >= wire.FirstFreeIno && ino < t.burned }
 
+// BurnedRange returns the numbers of the rank's own range that are burned.
+func (t *Table) BurnedRange() (first, end wire.Ino) {
+	return max(t.limit, 1<<rangeBits) - 1<<rangeBits, t.burned
+}
+
 // Available counts the numbers that may be taken.
 func (t *Table) Available() int { return int(t.durable - t.next) }
 

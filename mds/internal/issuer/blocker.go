@@ -60,6 +60,9 @@ func (r *Revokes) Describe(stage Stage, v Revoke) waits.Blocker {
 	if flush, blocked := r.blocked[v.Cap]; blocked {
 		what += fmt.Sprintf("; it says that its flush waits for pg %v", flush.pg)
 	}
+	if blocked := v.Session.Blocked(); blocked.At >= v.Since && blocked.OSD != wire.NoOSD {
+		what += fmt.Sprintf("; osd.%d does not answer it", blocked.OSD)
+	}
 	return r.onClient(b, v.Session, what)
 }
 

@@ -40,6 +40,8 @@ type Host interface {
 	Released(in *cache.Inode)
 	// ProbeSize finds the end of a file's data below limit.
 	ProbeSize(in *cache.Inode, limit uint64, done func(size uint64))
+	// Abandoned reports a file or directory whose last changes a lost mount may not have stored.
+	Abandoned(mount string, in *cache.Inode)
 	// Answered reports how long a client took to answer a revoke.
 	Answered(delayNs int64)
 	Prepared(in *cache.Inode) bool
@@ -123,7 +125,6 @@ func (c *Caps) Stats() Stats { return c.stats }
 const (
 	writeCaps = caps.AnyWrite | caps.FileAppend
 	rangeCaps = caps.FileWr | caps.FileAppend // need a write range
-	dataCaps  = caps.FileRd | caps.FileWr
 
 	// IdleCaps are what a client keeps on a file that it does not change.
 	IdleCaps = caps.AllShared | caps.FileRd | caps.FileCache

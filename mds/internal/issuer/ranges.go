@@ -145,6 +145,7 @@ func (c *Caps) ProbeRange(s *sessions.Session, in *cache.Inode) {
 	ranges[rangeIndex(in, s)].Session = lostWriter
 	in.Rec.Ranges = ranges
 	c.Updates.SubmitInode(in)
+	c.Host.Abandoned(s.Mount(), in)
 	c.Sizes.probe(in)
 }
 

@@ -253,10 +253,9 @@ func (c *Caps) Truncated(in *cache.Inode) {
 	}
 }
 
-// MayOpen records what an open wants, and reports whether a reply can carry the Fr and Fw among it.
-func (c *Caps) MayOpen(in *cache.Inode, s *sessions.Session, wanted caps.Bits) bool {
-	need := wanted & (caps.FileRd | caps.FileWr) & Issuable(in)
-	if need == 0 {
+// MayOpen records what an open wants, and reports whether a reply can carry what it needs.
+func (c *Caps) MayOpen(in *cache.Inode, s *sessions.Session, wanted, need caps.Bits) bool {
+	if need &= Issuable(in); need == 0 {
 		return true
 	}
 	rec := c.Ensure(in, s)

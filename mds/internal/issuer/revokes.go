@@ -33,11 +33,11 @@ type Revoke struct {
 	Lease   *cache.Lease
 	Since   int64
 	renewed int64 // when its client first renewed after the deadline; 0: not yet
-	// extensions counts the deadlines that it has got for its progress.
+	// extensions counts the deadlines that it has got from extend.
 	extensions int
 }
 
-// maxExtensions keeps a client from holding a file for ever by claiming progress.
+// maxExtensions keeps a client from holding a file for ever with excuses.
 const maxExtensions = 30
 
 // needsFence reports whether silence cannot take back what is owed (K2).
@@ -117,6 +117,9 @@ func (r *Revokes) Pending(yield func(Stage, Revoke) bool) {
 func (r *Revokes) OnBusy(s *sessions.Session, m *wire.CapBusy) {
 	if _, rec := r.caps.find(s, m.Ino); rec != nil && rec.Revoking() && rec.AskedTwice {
 		r.blocked[rec] = blockedFlush{pg: m.PG, checked: r.Env.Now, progressed: m.Progressed}
+		if !m.Progressed {
+			s.NoteBlocked(primary(r.Env.OSDMap, m.PG), r.Env.Now)
+		}
 		r.checkAt(r.Env.Now + r.deadlineNs()/20)
 		if r.Env.Active() && r.Log.End() == r.Log.Durable() {
 			r.Updates.Submit(r.Updates.Begin()) // its lag can confirm that the OSDs do not answer
@@ -190,6 +193,15 @@ func (r *Revokes) pauseBlocked() {
 	slices.SortStableFunc(r.stages[Repeated], func(a, b Revoke) int { return cmp.Compare(a.Since, b.Since) })
 }
 
+func primary(m *clustermap.OSDMap, id wire.PGID) wire.OSDID {
+	if m != nil {
+		if pg, ok := m.PGs[id]; ok {
+			return pg.Primary
+		}
+	}
+	return wire.NoOSD
+}
+
 func inactive(m *clustermap.OSDMap, id wire.PGID) bool {
 	if m == nil {
 		return false
@@ -208,9 +220,11 @@ func (r *Revokes) expire(v Revoke) {
 	r.add(Overdue, v)
 }
 
-// extend sets a new deadline for a client that has reported progress, and still renews its session.
+// extend sets a new deadline for a client that still renews its session, and has reported progress or
+// that an OSD does not answer it. Any revoke may wait for that OSD, behind a lock of the kernel.
 func (r *Revokes) extend(v Revoke) bool {
-	if !r.blocked[v.Cap].progressed || v.Session.State() != sessions.Open || v.extensions == maxExtensions {
+	excused := r.blocked[v.Cap].progressed || v.Session.Blocked().At >= v.Since
+	if !excused || v.Session.State() != sessions.Open || v.extensions == maxExtensions {
 		return false
 	}
 	delete(r.blocked, v.Cap)
@@ -240,7 +254,7 @@ func (r *Revokes) endOverdue(v *Revoke) bool {
 		v.renewed = s.LastRenew
 	}
 	switch {
-	case now > v.Since && r.restart(*v):
+	case now > v.Since && (r.restart(*v) || r.extend(*v)):
 		return true
 	case v.renewed != 0 && s.State() == sessions.Open: // its answer may be right behind the renewal
 		if now >= v.renewed+r.deadlineNs()/2 {

@@ -85,7 +85,10 @@ func (c *Caps) Fence(s *sessions.Session) {
 			c.Sizes.probeMapping(s, in, rec)
 		}
 		if Delegate(in) == rec {
-			c.Sessions.Claim(c.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Entries)
+			c.Host.Abandoned(s.Mount(), in)
+		}
+		if rec.Issued&(caps.FileExcl|caps.FileBuffer|caps.FileLazy) != 0 || c.Regions.Held(rec) != nil {
+			c.Cover.Abandoned(in, s.Mount())
 		}
 		c.seize(s, rec, sessions.FencedCaps)
 		rec.Wanted = 0
@@ -150,7 +153,6 @@ func (c *Caps) Export(in *cache.Inode, notices ExportNotices) {
 
 // SendExports sends the notices once the export is durable at pos.
 func (c *Caps) SendExports(notices ExportNotices, to wire.Rank, pos journal.Pos) {
-	c.Sessions.DropClaims()
 	for _, s := range c.Sessions.All() {
 		if m := notices[s]; m != nil {
 			m.To = to

@@ -81,12 +81,25 @@ func (z *Sizes) Loaded(in *cache.Inode) {
 
 func (z *Sizes) orphaned(g record.Range) bool { return z.Sessions.Get(g.Session) == nil }
 
-// claimForWriter lets an evicted writer come back to a file that it had to itself (K3).
-func (z *Sizes) claimForWriter(in *cache.Inode) {
-	if g := in.Rec.Ranges; len(g) == 1 && !slices.ContainsFunc(in.Caps.All(), func(rec *caps.Record) bool {
-		return rec.Client != g[0].Session && (rec.Issued|rec.Wanted)&dataCaps != 0
-	}) {
-		z.Sessions.Claim(z.Sessions.ReclaimStateOf(g[0].Session), in.Ino(), sessions.Data)
+// noteWriters follows the probe of a file. What its dead writers may have stored counts as a change,
+// which leaves only their own claims standing (K3).
+func (z *Sizes) noteWriters(in *cache.Inode, written bool) {
+	absences := &z.Sessions.Absences
+	var barriers []wire.Epoch
+	for _, g := range in.Rec.Ranges {
+		if !z.orphaned(g) {
+			continue
+		}
+		a := absences.Of(g.Session)
+		barriers = append(barriers, absences.BarrierOf(a))
+		if a != nil && in.IsStray() {
+			absences.Keep(in, g.Session)
+		} else if a != nil && a.Heir == 0 {
+			z.Host.Abandoned(a.Mount, in)
+		}
+	}
+	if written && len(barriers) > 0 {
+		in.Rec.ChangedAt(slices.Min(barriers))
 	}
 }
 
@@ -123,7 +136,6 @@ func (z *Sizes) probe(in *cache.Inode) {
 	z.probes++
 	z.movedAt = z.Env.Now
 	in.Pin()
-	z.claimForWriter(in)
 	var limit uint64
 	for _, g := range in.Rec.Ranges {
 		limit = max(limit, g.Max)
@@ -153,8 +165,11 @@ func (z *Sizes) probe(in *cache.Inode) {
 
 // store journals the result of a probe.
 func (z *Sizes) store(in *cache.Inode, size uint64) {
-	v, e := &in.Rec, z.Updates.Begin()
-	if max(size, v.Size) == 0 { // nothing can have been written
+	v := &in.Rec
+	empty := max(size, v.Size) == 0 // nothing can have been written
+	z.noteWriters(in, !empty)
+	e := z.Updates.Begin()
+	if empty {
 		e.AddInode(in)
 	} else {
 		z.recoverMtime(in, size)

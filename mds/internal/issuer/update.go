@@ -118,9 +118,7 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 }
 
 func (c *Caps) setWanted(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
-	if wanted &= Issuable(in); wanted&dataCaps != 0 {
-		c.Sessions.Use(rec.Client, in)
-	}
+	wanted &= Issuable(in)
 	if wanted&^rec.Pending != 0 {
 		in.Caps.Ask(rec.Client)
 	}

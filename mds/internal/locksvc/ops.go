@@ -60,6 +60,7 @@ func (x setlk) Apply(q *request.Request) errno.Code {
 		rep := &wire.Reply{Tid: q.Tid, Lock: q.Lock}
 		rep.Lock.Ticket = ticket
 		q.DependOn(&q.In.Stamp)
+		x.noteLock(q)
 		return q.Reply(rep)
 	case filelock.Conflict:
 		t.Holders(q.Lock, client, x.noteRefusal)
@@ -115,7 +116,17 @@ func (x getlk) Apply(q *request.Request) errno.Code {
 			}
 		}
 	}
+	if rep.Lock.Type == wire.LockUnlock { // the caller may now take an absent holder for dead
+		x.noteLock(q)
+	}
 	return q.Reply(rep)
+}
+
+// noteLock ends the claims of evicted sessions that conflict with the lock of q (K3).
+func (x *Service) noteLock(q *request.Request) {
+	if !q.Reclaims() {
+		q.Stamp = max(q.Stamp, x.Sessions.Absences.NoteLock(q.In, q.Lock.Type))
+	}
 }
 
 func hostname(s *sessions.Session) string {

@@ -140,7 +140,8 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 		if w := x.dequeue(granted[i].Req); w != nil {
 			rep := &wire.Reply{Tid: w.Tid, Lock: w.Lock}
 			rep.Lock.Ticket = granted[i].Ticket
-			x.Sessions.Send(w.Session, max(after, in.Stamp.For(w.Session.ID())), uint64(w.Tid), rep)
+			noted := x.Sessions.Absences.NoteLock(in, w.Lock.Type)
+			x.Sessions.Send(w.Session, max(after, noted, in.Stamp.For(w.Session.ID())), uint64(w.Tid), rep)
 			w.Finish()
 		}
 	}
@@ -168,11 +169,30 @@ func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
 		}
 		granted, _ := table(in).DropClient(s.ID())
 		x.countWork()
-		if table(in).Empty() {
-			x.Sessions.Claim(x.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Locks)
-		}
 		x.changed(in, granted, closed)
 	}, nil))
+}
+
+// LockedBy lists the files on which s has locks, sorted, unless they are too many or not all known.
+func (x *Service) LockedBy(s *sessions.Session, limit int) (files []wire.Ino, unknown bool) {
+	arriving := x.importing > 0 || x.clients[s] != nil && len(x.clients[s].incoming) > 0
+	if x.Graph.Count(s.ID()) == 0 {
+		return nil, arriving
+	}
+	if len(x.files) > env.TurnWork*locksPerUnit {
+		return nil, true
+	}
+	x.Env.Work(len(x.files) / locksPerUnit)
+	for _, in := range x.files {
+		if table(in).Holds(s.ID()) {
+			files = append(files, in.Ino())
+		}
+	}
+	if len(files) > limit {
+		return nil, true
+	}
+	slices.Sort(files)
+	return files, arriving
 }
 
 // WantedSince returns since when others have needed a lock of a stale session, or 0.

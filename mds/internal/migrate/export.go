@@ -60,6 +60,7 @@ type export struct {
 	busy                []*cache.Inode  // may still be in use
 	leased              []*cache.Dentry // may still have leases
 	lockClients         []uint64
+	claims              []byte // of evicted sessions, for the offer
 	refusal             errno.Code
 }
 
@@ -213,6 +214,7 @@ func (m *Migrator) Apply(q *request.Request) errno.Code {
 		return e
 	case x.phase == Ready:
 		x.phase, x.offeredAt = Offered, m.Env.Now
+		x.claims = m.Sessions.Absences.Export(inodes)
 		x.offer()
 		fallthrough
 	case x.phase == Offered:
@@ -242,7 +244,8 @@ func (x *export) offer() {
 	in, row := x.Root, x.row()
 	msg := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Back: x.Subtrees.Get(in.Ino()) != nil,
 		Parent: x.Subtrees.KnownDir(row.Parent), Name: row.Name, Path: row.Path,
-		Lockers: x.lockClients, Bounds: x.describeBounds()}
+		Lockers: x.lockClients, Bounds: x.describeBounds(),
+		Barrier: x.Caps.Store.Barrier(), Claims: x.claims}
 	if in.IsDir() {
 		header := *in.Dir().Stored()
 		if d := x.FragOf(); d != nil {

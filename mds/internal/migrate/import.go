@@ -40,6 +40,11 @@ func (m *Migrator) onOffer(from wire.Rank, msg *wire.Export) {
 	if m.FileLocks.AwaitClients(msg, retry) {
 		return
 	}
+	if err := m.Sessions.Absences.Import(msg); err != nil {
+		m.Env.Errorf("mds.%d offers a subtree that cannot be read: %v", from, err)
+		m.send(from, &wire.Imported{Ino: msg.Ino, Attempt: msg.Attempt, Errno: uint32(errno.EIO)})
+		return
+	}
 	rec := record.Subtree{Ino: msg.Ino, State: record.Importing, Rank: from, Attempt: msg.Attempt,
 		Named: msg.Back, Parent: msg.Parent, Name: msg.Name, Path: msg.Path,
 		Pin: msg.Pin, Dentry: msg.Dentry, Header: msg.Header, Bounds: msg.Bounds}

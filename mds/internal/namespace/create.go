@@ -24,7 +24,10 @@ func (t *Tree) AllocIno(q *request.Request) (wire.Ino, errno.Code) {
 	if q.Async() || q.Replayed && t.Inos.Burned(q.GivenIno) && t.reclaim(q.GivenIno) {
 		return q.GivenIno, errno.OK
 	}
-	if q.Reclaims() {
+	if q.Reclaims() && q.Op != wire.OpRename { // a whiteout may have any number
+		if !t.reclaim(q.GivenIno) {
+			return 0, errno.ESTALE
+		}
 		return q.ReclaimIno()
 	}
 	reserved := t.Inos.Refill()

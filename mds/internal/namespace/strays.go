@@ -53,7 +53,8 @@ func (s *Strays) Extent(in *cache.Inode) uint64 {
 // The remaining methods implement purge.Host.
 
 func (s *Strays) Unused(in *cache.Inode) bool {
-	return !in.Dropped() && !in.Purging && in.IsStray() && in.Pins() == 0 && !in.Held() && !in.Busy()
+	return !in.Dropped() && !in.Purging && in.IsStray() && in.Pins() == 0 && !in.Held() && !in.Busy() &&
+		!s.sessions.Absences.Keeps(in)
 }
 
 func (s *Strays) Claim(in *cache.Inode) uint64 {

@@ -179,4 +179,7 @@ func (s *Server) commitInode(q *request.Request, dn *cache.Dentry, in *cache.Ino
 	ent.AddDentry(dn)
 	ent.AddHeader(in.Dir()) // so that every directory gets an object
 	q.Commit(ent, in.Ino())
+	if q.Reclaims() && s.Env.HadOthers() && s.Env.Allocator(in.Ino()) != s.Env.Rank {
+		s.Cache.WhenIndexed(dn, func() {}) // until then, others look for it at the rank of its number
+	}
 }

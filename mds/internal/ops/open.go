@@ -31,6 +31,15 @@ func (s open) Apply(q *request.Request) errno.Code {
 	return q.ReplyInode(q.In)
 }
 
+// neededBy returns the caps that the reply to an open must carry. A reclaim asks for a turn as the loner,
+// so that whoever else uses the file waits until its data is stored.
+func neededBy(q *request.Request) caps.Bits {
+	if q.Reclaims() && q.Want.Has(caps.FileExcl|caps.FileWr) {
+		return caps.FileWr | caps.FileBuffer
+	}
+	return q.Want & (caps.FileRd | caps.FileWr)
+}
+
 func (s *Server) mayOpen(q *request.Request) errno.Code {
 	switch {
 	case !flagsOf(q, q.In).AllowsOpen(q.OpenFlags):
@@ -43,7 +52,7 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 		return s.refuseOlder(q, q.In, errno.EOPNOTSUPP)
 	case !q.Replayed && q.Want.Has(caps.FileWr) && s.Caps.Barred(q.Session, q.In):
 		return s.refuseOlder(q, q.In, errno.EROFS)
-	case q.Replayed || s.Caps.MayOpen(q.In, q.Session, q.Want): // a replay gets no caps
+	case q.Replayed || s.Caps.MayOpen(q.In, q.Session, q.Want, neededBy(q)): // a replay gets no caps
 		return errno.OK
 	}
 	s.Caps.AwaitOpen(q.In, q.Session, q.Waker())

@@ -40,6 +40,9 @@ func (r *Recovery) apply(e *record.Entry, rec journal.Record) error {
 		}
 	}
 	r.Sessions.Replay(e.Opened, e.Closed)
+	if err := r.Sessions.Absences.Replay(e); err != nil {
+		return err
+	}
 	r.Inos.Replay(e.InoEnd, 0)
 	if s := r.Sessions.Get(e.Session); s != nil && e.Tid != 0 {
 		s.Done.Acknowledge(e.Oldest)

@@ -101,6 +101,9 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 	}
 	p.Env.Counts.Requests++
 	s.LastRequest = p.Env.Now
+	if m.Flags&(wire.ReqReclaim|wire.ReqReplay) == 0 && m.Op != wire.OpGetattr { // a reclaim holds these back
+		p.Sessions.Absences.End(s)
+	}
 	if p.ops[m.Op] == nil {
 		p.Sessions.Fail(s, m.Tid, errno.ENOSYS)
 		return
@@ -317,8 +320,8 @@ func (q *Request) attempt() (e errno.Code) {
 	if q.awaitsSize() {
 		return q.ParkLocked(WaitSize)
 	}
-	if !q.checkClaims() {
-		return errno.ESTALE
+	if e = q.checkClaims(); e != errno.OK {
+		return e
 	}
 	return q.Handler.Apply(q)
 }

@@ -1,6 +1,10 @@
 package request
 
 import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -9,37 +13,84 @@ import (
 // Reclaims reports whether the request finishes the work of its client's evicted session (K3).
 func (q *Request) Reclaims() bool { return q.Flags&wire.ReqReclaim != 0 }
 
-// checkClaims runs with the locks held. It refuses to reclaim what another client has used since the
-// eviction, and notes such uses.
-func (q *Request) checkClaims() bool {
-	t, s := q.p.Sessions, q.Session
-	if q.Op.Mutates() || q.Op == wire.OpSetlk || q.Op == wire.OpGetlk {
-		t.Use(s.ID(), q.In)
-		t.Use(s.ID(), q.In2)
+// Fence returns the epoch in which that session was fenced. It is 0 for other requests.
+func (q *Request) Fence() wire.Epoch {
+	if !q.Reclaims() {
+		return 0
 	}
-	dir := q.Ino
-	switch {
-	case !q.Reclaims():
-		return true
-	case q.Op == wire.OpOpen:
-		return t.MayReclaim(s, q.Ino, sessions.Data)
-	case q.Op == wire.OpSetlk:
-		return t.MayReclaim(s, q.Ino, sessions.Locks)
-	case q.Op == wire.OpRename && !t.MayReclaim(s, q.NewDir, sessions.Entries):
-		return false
-	case !q.Op.ChangesEntries() && q.In != nil && q.In.Parent() != nil:
-		dir = q.In.Parent().Ino()
-	}
-	return t.MayReclaim(s, dir, sessions.Entries) && !t.UsedByOthers(s, q.In) && !t.UsedByOthers(s, q.In2)
+	return q.p.Sessions.Absences.FenceOf(q.Session)
 }
 
-// ReclaimIno returns the number of a create that the evicted session had completed on its own.
+// Contested reports whether another client has changed in since a fence, or may be doing so. in may be nil.
+func Contested(in *cache.Inode, client uint64, fence wire.Epoch) bool {
+	writes := func(rec *caps.Record) bool { return rec.Client != client && rec.Issued&caps.AnyWrite != 0 }
+	return in != nil && (in.Rec.ChangedSince(fence) || in.IsReg() && slices.ContainsFunc(in.Caps.All(), writes))
+}
+
+// checkClaims runs with the locks held. It refuses to reclaim what another client has changed or locked
+// since the eviction.
+func (q *Request) checkClaims() errno.Code {
+	if !q.Reclaims() {
+		return errno.OK
+	}
+	for _, in := range [...]*cache.Inode{q.In, q.In2} {
+		if in != nil && in.Lock[cache.LockFile].Recovering() { // another writer may have died there
+			q.p.Caps.AwaitOpen(in, q.Session, q.Waker())
+			return q.ParkLocked(WaitSize)
+		}
+	}
+	if !q.mayReclaim() {
+		return errno.ESTALE
+	}
+	return errno.OK
+}
+
+func (q *Request) mayReclaim() bool {
+	fence, s := q.Fence(), q.Session
+	switch {
+	case fence == 0:
+		return false
+	case q.Op == wire.OpOpen: // it waits until other writers have flushed, and is then checked again
+		return !q.In.Rec.ChangedSince(fence)
+	case q.Op == wire.OpSetlk:
+		return !q.In.Rec.ChangedSince(fence) && q.p.Sessions.Absences.MayRelock(s, q.In, q.Lock.Type)
+	}
+	return !Contested(q.In, s.ID(), fence) && !Contested(q.In2, s.ID(), fence)
+}
+
+// missedSnapshot names the newest snapshot that was taken without what the request reclaims, or is "".
+func (q *Request) missedSnapshot() string {
+	if fence := q.Fence(); fence != 0 && q.Op != wire.OpSetlk {
+		return q.p.Caps.Cover.TakenSince(q.p.Cache.Inode(q.Ino), fence)
+	}
+	return ""
+}
+
+// numberCheck is the search for an inode that has the number of a reclaimed create.
+type numberCheck struct{ begun, ended, unused bool }
+
+// ReclaimIno returns the number of a create that the evicted session had seen succeed. No stored inode
+// has it. The caller checks the cached ones.
 func (q *Request) ReclaimIno() (wire.Ino, errno.Code) {
-	l := q.Session.Reclaim
-	if l == nil || !l.Inos.Has(q.GivenIno) {
+	a := q.p.Sessions.Absences.InheritedBy(q.Session)
+	if a == nil || !slices.ContainsFunc(a.Inos, func(r sessions.InoRange) bool { return r.Has(q.GivenIno) }) {
 		return 0, errno.ESTALE
 	}
-	l.Inos.Next = q.GivenIno + 1
-	q.p.Sessions.Claim(l, q.GivenIno, sessions.Data|sessions.Locks|sessions.Entries)
+	check := State[numberCheck](q)
+	if !check.begun {
+		check.begun = true
+		wake := q.Waker()
+		q.p.Indexed(q.GivenIno, func(found bool) {
+			check.ended = true
+			check.unused = !found
+			wake()
+		})
+	}
+	if !check.ended {
+		return 0, q.ParkLocked(WaitNumbers)
+	}
+	if !check.unused {
+		return 0, errno.ESTALE
+	}
 	return q.GivenIno, errno.OK
 }

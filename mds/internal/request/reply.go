@@ -56,8 +56,10 @@ func (q *Request) StatDir(dir *cache.Inode) *wire.InodeStat {
 // commit and that entry is durable, the reply is final, because no further watermark will follow.
 func (q *Request) Reply(rep *wire.Reply) errno.Code {
 	after := q.Stamp
+	rep.MissedSnapshot = q.missedSnapshot()
 	rep.Tid, rep.Early = q.Tid, q.Pos > q.p.Log.Durable() && !q.Replayed
-	if q.Replayed {
+	if q.Replayed || q.Reclaims() && q.p.Env.HadOthers() && q.p.Env.Allocator(q.GivenIno) != q.p.Env.Rank {
+		rep.Early = false // client replay would not accept a number of another rank
 		after = max(after, q.Pos)
 	}
 	if after <= q.p.Log.Durable() {
@@ -81,6 +83,7 @@ func (q *Request) ReplyInode(in *cache.Inode) errno.Code {
 // ReplySafe is Reply for an update that a client cannot replay. It waits for the entry.
 func (q *Request) ReplySafe(rep *wire.Reply) errno.Code {
 	rep.Tid = q.Tid
+	rep.MissedSnapshot = q.missedSnapshot()
 	return q.send(max(q.Stamp, q.Pos), rep)
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
@@ -28,6 +29,8 @@ func (t *Table) Evict(s *Session, why string) {
 	t.Env.Warnf("session %v (%s): evicted: %s", s.Instance, s.Host, why)
 	t.Send(s, 0, 0, &wire.Evicted{Reason: why})
 	s.unknownCaps = s.state == Reconnecting && !s.Declared
+	s.unrecovered = t.Env.State < clustermap.RankActive
+	s.untracked = t.Absences.untracked(s)
 	s.state, s.evictReason = Evicting, why
 	t.EachCap(s, func(rec *caps.Record) { rec.Stale = true })
 	t.Requests.Kill(s)
@@ -47,7 +50,7 @@ func (t *Table) EvictBlocklisted() {
 }
 
 func (t *Table) fencedByOperator(i wire.Instance) bool {
-	return strings.HasPrefix(t.Env.OSDMap.Blocklist[i].Reason, "operator")
+	return t.Env.OSDMap != nil && strings.HasPrefix(t.Env.OSDMap.Blocklist[i].Reason, "operator")
 }
 
 // Evictions counts the evicted sessions.
@@ -70,6 +73,7 @@ func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 		t.shedAndResume(s)
 		return
 	}
+	t.Absences.begin(s, epoch)
 	if s.Caps.Len() > env.TurnWork || s.mayCache() {
 		// The close is journaled later, because a successor must wait for this kernel too. It will
 		// refuse a reconnect, since its maps have the fence.
@@ -96,7 +100,6 @@ func (t *Table) fence(s *Session, closed journal.Pos) {
 	}
 	t.remove(s)
 	t.fenced, t.fencedByID[s.ID()] = append(t.fenced, s), s
-	t.keepReclaimState(s)
 	t.Locks.DropAll(s, closed)
 	t.Caps.Fence(s)
 	listed := closed == 0 || s.Busy() // the journal has it, or a segment head may come to list it

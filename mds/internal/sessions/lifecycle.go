@@ -63,8 +63,11 @@ func (t *Table) sendOpened(s *Session, tid uint64) {
 	m.Wall = t.Env.Wall
 	m.ValidityMs, m.KernelMs = uint32(t.Times.Validity/1e6), uint32(t.Times.Kernel()/1e6)
 	m.Barrier = t.Store.Barrier()
-	if s.Reclaim != nil {
-		m.Inherited, m.Applied = true, s.Reclaim.applied
+	if a := t.Absences.InheritedBy(s); a != nil && a.Local {
+		m.Inherited = true
+		for _, done := range a.Applied {
+			m.Applied = append(m.Applied, wire.AppliedRequest{Tid: done.Tid, Ino: done.Ino})
+		}
 	}
 	t.Send(s, stamp, tid, m)
 }
@@ -98,6 +101,12 @@ func (t *Table) Reconnected(s *Session) { s.state = Open }
 // when it sent that one.
 func (t *Table) Renew(s *Session, m *wire.Renew) {
 	s.LastRenew, s.ClockSkewMs = t.Env.Now, m.ClockSkewMs
+	if m.WaitsFor != nil {
+		s.NoteBlocked(m.WaitsFor.OSD, t.Env.Now)
+	}
+	if m.Reclaimed {
+		t.Absences.End(s)
+	}
 	t.Send(s, 0, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: s.state == Stale, Wall: t.Env.Wall})
 	if s.state == Stale {
 		t.setStale(s, false)
@@ -121,6 +130,7 @@ func (t *Table) setStale(s *Session, stale bool) {
 func (t *Table) Close(s *Session, tid uint64) {
 	t.Requests.Kill(s)
 	t.Locks.DropAll(s, 0)
+	t.Absences.End(s)
 	s.state = Closing
 	t.Caps.DropAll(s)
 	t.Then(s, func() { t.completeClose(s, tid) })
@@ -154,7 +164,7 @@ func (t *Table) Tick() {
 	t.SendSafe()
 	t.expire()
 	t.closeFenced()
-	t.expireReclaimStates()
+	t.Absences.expire()
 	t.endQuiet()
 }
 

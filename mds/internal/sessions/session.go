@@ -51,11 +51,10 @@ type Session struct {
 	Key      *wire.Identity  // nil: it has none, or has not reconnected yet
 
 	output.Outbox
-	Parked  []Request // unordered
-	Caps    caps.List
-	Leases  Leases
-	Inos    InoRange      // for asynchronous creates
-	Reclaim *ReclaimState // of its client's evicted session; nil: none
+	Parked []Request // unordered
+	Caps   caps.List
+	Leases Leases
+	Inos   InoRange // for asynchronous creates
 
 	Updates, Loads fairshare.Account // its recent additions to the journal, and to the cache
 
@@ -73,7 +72,23 @@ type Session struct {
 	warnAt      int64               // see RefuseExcess
 	resume      *wire.SessionResume // waits for the fence of Instance
 	unknownCaps bool                // evicted before it had declared them
+	unrecovered bool                // evicted during a failover: its locks and its last requests are not known
+	untracked   bool                // see Absences.untracked
+	previous    wire.Instance       // its client's evicted session, while that is being reclaimed
+	blocked     Blocked
 }
+
+// Blocked is a client's last report that an OSD does not answer it.
+type Blocked struct {
+	OSD wire.OSDID
+	At  int64 // 0: there was none
+}
+
+// Blocked returns that report.
+func (s *Session) Blocked() Blocked { return s.blocked }
+
+// NoteBlocked records one.
+func (s *Session) NoteBlocked(osd wire.OSDID, now int64) { s.blocked = Blocked{osd, now} }
 
 // Internal returns a session for the rank's own requests. Nothing is sent to it.
 func Internal() *Session { return &Session{state: Dead} }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/claims"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -48,6 +49,10 @@ type Host interface {
 	// Greeting describes the file system to a new session, and returns the stamp of that.
 	Greeting(s *Session) (*wire.SessionOpened, journal.Pos)
 	QuietEnded()
+	// BurnedInos returns the inode numbers that earlier holders of the rank may have given out.
+	BurnedInos() InoRange
+	// Released reports that a deleted file is no longer kept for an evicted session.
+	Released(ino wire.Ino)
 }
 
 // Deps are the components that a Table uses. Requests, Caps and Locks keep what sessions hold.
@@ -76,6 +81,8 @@ type Deps struct {
 		// KeepPlaces takes these requests out of their queues, whose places wait for a repetition.
 		KeepPlaces(s *Session, tids []wire.Tid)
 		Resumed(*Session)
+		// LockedBy lists the files on which s has locks, sorted, unless they are too many or not all known.
+		LockedBy(s *Session, limit int) (files []wire.Ino, unknown bool)
 		DropAll(s *Session, closed journal.Pos)
 	}
 }
@@ -84,13 +91,12 @@ type Deps struct {
 type Table struct {
 	*output.Clients[*Session]
 	Deps
+	Absences Absences
 
 	byID             map[uint64]*Session
 	order, fenced    []*Session
 	fencedByID       map[uint64]*Session
 	earlyOpens       []OpenRequest
-	reclaimStates    []*ReclaimState // oldest first
-	claims           map[wire.Ino]claim
 	evictions        uint64
 	timer, safeTimer timer.Timer
 	quietUntil       int64
@@ -100,8 +106,9 @@ type Table struct {
 
 // NewTable returns an empty table.
 func NewTable(out *output.Clients[*Session], d Deps) *Table {
-	return &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}, claims: map[wire.Ino]claim{},
-		fencedByID: map[uint64]*Session{}}
+	t := &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}, fencedByID: map[uint64]*Session{}}
+	t.Absences = Absences{t: t, ledger: claims.New()}
+	return t
 }
 
 // Get returns a session that is not dead, or nil.
@@ -176,6 +183,12 @@ func (t *Table) Replay(opened []record.Session, closed []uint64) {
 func (t *Table) Commit(e *update.Entry, s *Session, tid wire.Tid, ino wire.Ino, replyStamp journal.Pos) journal.Pos {
 	if s.ID() == 0 {
 		return t.Updates.Submit(e)
+	}
+	barrier := t.Absences.BarrierOf(t.Absences.InheritedBy(s))
+	for _, dn := range e.Changed() {
+		if dn.Kind() == record.Primary {
+			dn.Inode().Rec.ChangedAt(barrier)
+		}
 	}
 	e.Session, e.Oldest, e.Tid, e.Ino, e.ReplyStamp = s.ID(), s.Done.Oldest(), tid, ino, replyStamp
 	pos := t.Updates.Submit(e)

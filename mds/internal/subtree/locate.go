@@ -102,6 +102,11 @@ func (l *Locator) walk(ino wire.Ino, s *search, done func(Place)) {
 	}
 }
 
+// Indexed reports to done whether the index has an entry for ino.
+func (l *Locator) Indexed(ino wire.Ino, done func(found bool)) {
+	l.lookUp(ino, func(location []byte) { done(location != nil) })
+}
+
 // lookUp reads an index entry. It repeats a read that fails, which says nothing of the inode.
 func (l *Locator) lookUp(ino wire.Ino, done func(location []byte)) {
 	l.Index.Lookup(ino, func(e uint32, location []byte) {

@@ -71,6 +71,7 @@ var codes = []codeInfo{
 	{"WAITING", sevWarn, "A request has waited at a rank for over 5 s.", "`capstan why` shows the cause"},
 	{"CLOCK_SKEW", sevWarn, "The clock of a daemon or mount differs from the monitors' by over 2 s. Files get wrong times, which misleads `make`, backups and `purge`.", "synchronize the host's clock, for example with chrony"},
 	{"CLIENT_SILENT", sevWarn, "A client's session is stale or being evicted.", "find it with `capstan sessions`, then resume or stop it"},
+	{"CLIENT_BLOCKED", sevWarn, "Others wait for a client that gets no answer from an OSD. It is evicted after 30 more revoke deadlines.", "check the network between the two, or stop that OSD"},
 	{"UPGRADE_PENDING", sevWarn, "All daemons are upgraded, and the upgrade is not finalized.", "`capstan mon finalize`, once you are sure that you will not go back"},
 	{"SERVER_HELD", sevWarn, "A server is on hold: if it is down, no other server gets its replicas.", "wait for the hold to expire, or end it with `capstan server release NAME`"},
 	{"SERVER_RETIRING", sevWarn, "A server's retirement has begun and is not finished.", "finish it with `capstan server retire NAME`, or add `--cancel`"},

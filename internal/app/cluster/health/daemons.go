@@ -109,7 +109,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
 	// Each rank reports the same client.
 	return slices.CompactFunc(out, func(a, b Warning) bool {
-		return a.Code == "CLIENT_SILENT" && b.Code == a.Code && b.Subject == a.Subject
+		return strings.HasPrefix(a.Code, "CLIENT_") && b.Code == a.Code && b.Subject == a.Subject
 	}), encrypted
 }
 
@@ -167,12 +167,15 @@ func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(War
 	var sessions []struct {
 		Host, State string
 		PID         int
-		Renewed     int64 `json:"renewed_seconds_ago"`
+		Renewed     int64  `json:"renewed_seconds_ago"`
+		BlockedBy   string `json:"blocked_by"`
 	}
 	if c.Ask(ctx, name, "sessions", &sessions) == nil {
 		for _, s := range sessions {
 			if s.State == "stale" || s.State == "evicting" {
 				add(warn("CLIENT_SILENT", s.Host, "", "%s (pid %d) is %s: not heard of for %d s", s.Host, s.PID, s.State, s.Renewed))
+			} else if s.BlockedBy != "" {
+				add(warn("CLIENT_BLOCKED", s.Host, "", "%s (pid %d) gets no answer from %s, and other clients wait for its data", s.Host, s.PID, s.BlockedBy))
 			}
 		}
 	}
