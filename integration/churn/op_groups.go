@@ -26,7 +26,7 @@ func snapshotGroup(t *turn) error {
 	if err != nil {
 		return err
 	}
-	gaveUp := strings.Contains(output, unix.EBUSY.Error()) && time.Since(began) >= time.Minute
+	gaveUp := strings.Contains(output, unix.EBUSY.Error()) && t.snapshotMayGiveUp(began)
 	if !ok && !gaveUp && !t.outOfSpace(output) {
 		return t.report(finding{rule: commandWorks, text: output})
 	}

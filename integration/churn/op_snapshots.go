@@ -23,7 +23,7 @@ func (t *turn) mkdirSnapshot(dir string) (taken bool, err error) {
 	s := differ.Step{Op: "mkdir", Path: t.abs(dir), Mode: 0o755}
 	r, err := t.do(s)
 	noSpace := r.Errno == unix.ENOSPC && t.harm.Full
-	gaveUp := r.Errno == unix.EBUSY && time.Since(began) >= time.Minute
+	gaveUp := r.Errno == unix.EBUSY && t.snapshotMayGiveUp(began)
 	if err != nil || noSpace || gaveUp {
 		return false, err
 	}
@@ -31,6 +31,11 @@ func (t *turn) mkdirSnapshot(dir string) (taken bool, err error) {
 		return false, t.report(finding{rule: sameResult, step: s, text: "it failed with " + r.String()})
 	}
 	return true, nil
+}
+
+// snapshotMayGiveUp reports whether it has waited long enough, or may have met the eviction of a writer.
+func (t *turn) snapshotMayGiveUp(began time.Time) bool {
+	return t.harm.Victim != nil || time.Since(began) >= time.Minute
 }
 
 func (t *turn) rmdirSnapshot(dir string) error {

@@ -27,7 +27,8 @@ func (c cycle) injector() site.Injector {
 // expect excuses the errors that a fault may cause.
 func (c cycle) expect(harm site.Harm) {
 	c.allow(func(on *client, err error) bool {
-		return on.Client == harm.Victim || harm.Full && errors.Is(err, syscall.ENOSPC)
+		gaveUp := harm.Victim != nil && errors.Is(err, errSnapshotGaveUp)
+		return on.Client == harm.Victim || gaveUp || harm.Full && errors.Is(err, syscall.ENOSPC)
 	})
 }
 

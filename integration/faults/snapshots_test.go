@@ -109,13 +109,18 @@ func (s *chainSnapshot) check(c *client) error {
 	return nil
 }
 
+// errSnapshotGaveUp is right if a writer in the tree was evicted meanwhile.
+var errSnapshotGaveUp = errors.New("a snapshot gave up")
+
 func (ch *chain) snapshotter(c *client) step {
 	const kept = 20
 	return func(rng *rand.Rand) error {
 		time.Sleep(200 * time.Millisecond)
 		ch.taken++
 		s := &chainSnapshot{path: fmt.Sprint("chain/.snap/", ch.taken), first: ch.next.Load() - 1}
-		if err := c.mkdir(s.path); err != nil {
+		if err := c.mkdir(s.path); errors.Is(err, unix.EBUSY) {
+			return errors.Join(errSnapshotGaveUp, err)
+		} else if err != nil {
 			return err
 		}
 		s.last, ch.kept = ch.next.Load(), append(ch.kept, s)
