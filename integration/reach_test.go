@@ -97,4 +97,11 @@ func TestAMountReplacesDeadStreams(t *testing.T) {
 	timedStep(t, "a revoke that needs a flush", reader, "grep -q buffered mnt/f1")
 	timedStep(t, "further use", writer, "mkdir mnt/d; sync mnt/d; stat -f mnt")
 	wantNoEviction(t, c)
+	for _, peer := range []string{"mds", "osd"} {
+		if !slices.ContainsFunc(strings.Split(writer.Log(), "\n"), func(line string) bool {
+			return strings.Contains(line, "giving up a TCP stream") && strings.Contains(line, peer)
+		}) {
+			t.Errorf("the mount has left its dead streams to an %s to TCP's timeout", peer)
+		}
+	}
 }

@@ -60,7 +60,7 @@ func (l *line) dial() {
 	}
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, 500*time.Millisecond) {
 		ctx, cancel := context.WithTimeout(o.ctx, 5*time.Second)
-		c, err := msgr.DialWith(ctx, o.cfg.Net, l.addr, o.cfg.Self, l, msgr.Options{Features: features})
+		c, err := msgr.DialWith(ctx, o.cfg.Net, l.addr, o.cfg.Self, l, msgr.Options{Features: features, Log: o.cfg.Log})
 		cancel()
 		if err == nil && c.Peer().Instance != l.inst {
 			o.cfg.Log.Info().Stringer("osd", l.inst).Stringer("found", c.Peer().Instance).Msg("another life answers at this address")
