@@ -86,7 +86,7 @@ func (s *Server) meet(nc net.Conn) {
 	})
 	if l.relay != nil {
 		if err != nil {
-			nc.Close()
+			_ = nc.Close() // run then only cleans up
 		}
 		l.relay.run(s.ctx)
 		return
