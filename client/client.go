@@ -201,6 +201,11 @@ func (c *Client) Close(ctx context.Context) error {
 	err := c.Sync(ctx)
 	o := c.env.BeginExclusive(nil)
 	defer o.End()
+	for _, in := range c.data.Files.Members() {
+		if in.Attr.Nlink > 0 {
+			c.data.Losses.Writes(in, in.Path(), uint64(in.Buffer.All().Bytes()), op.ErrClosed)
+		}
+	}
 	for _, in := range c.inodes.Active.Members() {
 		in.Use.CloseAll()
 		c.caps.Report(in)

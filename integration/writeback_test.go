@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -288,7 +289,8 @@ func TestFullClusterShowsAtFsync(t *testing.T) {
 	})
 }
 
-// A mount that is stopped with a full buffer is evicted: its data is gone, every file that lost
+// A mount that is stopped with a full buffer is evicted, and another host changes the file: its data
+// is gone, every file that lost
 // some says so once to each open file, and the others go on.
 func TestEvictedMountSaysWhatItLost(t *testing.T) {
 	c := harness.Up(t, harness.Limit(time.Minute), harness.Args("--session-validity", "3s", "--revoke-deadline", "2s"))
@@ -309,6 +311,7 @@ func TestEvictedMountSaysWhatItLost(t *testing.T) {
 		must(t, err)
 		sigstop(t, pid)
 		got, err := os.ReadFile(filepath.Join(b, name)) // waits until A is fenced
+		err = errors.Join(err, os.Truncate(filepath.Join(b, name), 0))
 		must(t, syscall.Kill(pid, syscall.SIGCONT))
 		must(t, err)
 		if len(got) == 0 {

@@ -277,27 +277,32 @@ func TestQhASizeOfBeforeATruncationChangesNone(t *testing.T) {
 	}
 }
 
-// Q-h: a flush that cannot be taken any more has an end too: an fsync of its client would wait for it for ever.
-func TestQhAFlushThatComesToNothingIsNotWaitedFor(t *testing.T) {
-	w := newCapWorld(t)
-	c1 := w.client("c1")
-	ino := c1.create("f", wW)
-	delete(c1.want, ino)
-	c1.answer(ino, c1.caps[ino], caps.Pin)
-	for i, u := range []wire.CapUpdate{
-		{Ino: ino + 77, CapID: 5},  // it is not here
-		{Ino: ino, CapID: 1 << 40}, // the cap is of before
-		{Ino: ino, CapID: c1.caps[ino].id, Mseq: c1.caps[ino].mseq, Seq: c1.caps[ino].seq, Retained: caps.Pin}, // under p alone
+// Q-h: no watermark may cover a flush that was not applied. The eviction ends its client's fsync.
+func TestQhARefusedFlushEvictsItsSession(t *testing.T) {
+	for name, spoil := range map[string]func(*capClient, *wire.CapUpdate){
+		"unknown inode": func(_ *capClient, u *wire.CapUpdate) { u.Ino += 77 },
+		"without Fw":    func(c *capClient, u *wire.CapUpdate) { c.answer(u.Ino, c.caps[u.Ino], caps.Pin) },
+		"earlier cap": func(c *capClient, u *wire.CapUpdate) {
+			c.answer(u.Ino, c.caps[u.Ino], caps.Pin)
+			u.CapID = 1 << 40
+		},
+		"beyond the range": func(_ *capClient, u *wire.CapUpdate) { u.Attr.Size = 1 << 40 },
+		"partly inline":    func(_ *capClient, u *wire.CapUpdate) { u.Inline = []byte("x") },
 	} {
-		c1.tid++
-		u.Dirty, u.FlushTid, u.Set, u.Attr = caps.FileWr, c1.tid, wire.SetMtime, wire.SetAttr{Mtime: wire.Time{Sec: 500}}
-		c1.send(0, &u)
-		if w.run(); c1.safe < u.FlushTid {
-			t.Errorf("%d: safe up to %d, not %d", i, c1.safe, u.FlushTid)
+		w := newCapWorld(t)
+		c := w.client("c")
+		ino := c.create("f", wW)
+		delete(c.want, ino)
+		c.tid++
+		u := &wire.CapUpdate{Ino: ino, CapID: c.caps[ino].id, Seq: c.caps[ino].seq, Dirty: caps.FileWr, FlushTid: c.tid,
+			Set: wire.SetSize, Attr: wire.SetAttr{Size: 10}}
+		spoil(c, u)
+		c.send(0, u)
+		c.request(wire.Request{Op: wire.OpMkdir, Ino: wire.RootIno, Name: "later"})
+		w.pass(1e9)
+		if size := w.r.cache.Inode(ino).Rec.Size; c.safe >= u.FlushTid || w.r.sessions.Evictions() != 1 || size != 0 {
+			t.Errorf("%s: safe up to %d of %d, %d evictions, size %d", name, c.safe, u.FlushTid, w.r.sessions.Evictions(), size)
 		}
-	}
-	if got := w.r.cache.Inode(ino).Rec.Mtime.Sec; got == 500 {
-		t.Error("it was taken")
 	}
 }
 

@@ -46,6 +46,9 @@ type Gauges struct {
 	Inodes, Dentries, Caps, Leases, Parked, Asks, Ghosts int
 	JournalBytes                                         uint64 // not yet trimmed
 	Sessions                                             map[string]int
+
+	Absent int    // evicted sessions whose clients may still reclaim
+	Losses uint64 // that mounts have reported since the rank started
 }
 
 // Gauges counts what the rank has in memory.
@@ -63,6 +66,8 @@ func (r *Rank) Gauges() Gauges {
 	for range r.caps.Revokes.Pending {
 		g.Asks++
 	}
+	g.Absent = r.sessions.Absences.Len()
+	g.Losses = r.losses.Count()
 	g.JournalBytes = r.log.Size()
 	return g
 }

@@ -184,18 +184,16 @@ func TestUnlinkedFilesStayWithTheirKeys(t *testing.T) {
 func TestReconnectClaimsAreConfined(t *testing.T) {
 	withTenancy(t, func(t *testing.T, w *tenancy) {
 		lock := wire.FileLock{Type: wire.LockWrite, End: 9, Owner: 1, Ticket: 1}
-		late := wire.Time{Sec: 1 << 32}
 		w.failOver(func() {
 			for i, c := range w.tenant.c {
 				c.caps[w.foreign[i]] = &wire.Cap{Pending: caps.AllShared}
 				c.post(0, &wire.Reconnect{Locks: []wire.ReconnectLock{{Ino: w.own[i], Lock: lock}, {Ino: w.foreign[i], Lock: lock}}})
-				c.post(0, &wire.CapUpdate{Ino: w.foreign[i], Replay: true, Dirty: caps.FileWr, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: late}})
 				c.ask(&wire.Request{Op: wire.OpUnlink, Flags: wire.ReqReplay, Ino: w.outside[i], Name: "f"})
 				c.ask(&wire.Request{Op: wire.OpCreate, Flags: wire.ReqReplay, Ino: w.inside[i], Name: "new", GivenIno: w.foreign[0]})
 			}
 		})
 		for i, c := range w.tenant.c {
-			if a := w.admin.must(getattrOf(w.foreign[i])).Target.Attr; a.Nlink != 1 || a.Mtime == late {
+			if a := w.admin.must(getattrOf(w.foreign[i])).Target.Attr; a.Nlink != 1 {
 				t.Errorf("rank %d replayed a change outside the path: %+v", i, a)
 			}
 			if ino := w.admin.lookup(w.inside[i], "new"); ino == 0 || ino == w.foreign[0] {
@@ -207,6 +205,22 @@ func TestReconnectClaimsAreConfined(t *testing.T) {
 				if inside := j == 0; locked != inside || hasCap != inside {
 					t.Errorf("rank %d, inside %v: lock %v, cap %v", i, inside, locked, hasCap)
 				}
+			}
+		}
+	})
+}
+
+func TestReplayedFlushesAreConfined(t *testing.T) {
+	withTenancy(t, func(t *testing.T, w *tenancy) {
+		late := wire.Time{Sec: 1 << 32}
+		w.failOver(func() {
+			for i, c := range w.tenant.c {
+				c.post(0, &wire.CapUpdate{Ino: w.foreign[i], Replay: true, Dirty: caps.FileWr, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: late}})
+			}
+		})
+		for i, c := range w.tenant.c {
+			if a := w.admin.must(getattrOf(w.foreign[i])).Target.Attr; a.Mtime == late || c.w.r.sessions.Evictions() != 1 {
+				t.Errorf("rank %d has not refused a flush outside the path: %+v", i, a)
 			}
 		}
 	})

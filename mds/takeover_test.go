@@ -192,7 +192,7 @@ func TestSizeOfAFileThatTheJournalForgot(t *testing.T) {
 	w.crash(6)
 	c2.send(0, c2.claims(nil))
 	w.pass(4e9)
-	if w.r.State() != clustermap.RankActive || w.r.cache.Inode(ino) != nil {
+	if w.r.State() != clustermap.RankActive || w.r.cache.Inode(ino) == nil {
 		t.Fatal(w.r.State(), w.r.cache.Inode(ino))
 	}
 	c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})

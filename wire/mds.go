@@ -373,7 +373,20 @@ type Request struct {
 	Origins []Origin     `wire:"optional,3"`
 
 	Job string `wire:"optional,4"` // of the caller, while a rank counts usage
+
+	Relocked Relocked `wire:"optional,5"` // with ReqReclaim
 }
+
+// Relocked says whether an evicted client has got all its file locks back. A lock may guard any file. So a
+// client that has lost one must not change what others have read since, perhaps under that lock.
+type Relocked uint8
+
+// Values of Relocked.
+const (
+	RelockedUnknown Relocked = iota
+	RelockedAll
+	RelockedNotAll
+)
 
 // WireType implements Message, as do the methods of the same name below.
 func (*Request) WireType() Type { return TRequest }

@@ -141,3 +141,20 @@ func TestRankRetiresWhileItsClientIsAway(t *testing.T) {
 		})
 	}
 }
+
+// The next holder of a lock must not see the files that it guards change.
+func TestLostLockGuardsWhatItsNextHolderHasRead(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		guarded, other := o.mustOpen(o.away, "guarded"), o.mustOpen(o.away, "other")
+		o.must(o.mustOpen(o.away, "lock").flock(wire.LockWrite, false))
+		o.cutOff()
+		o.must(errors.Join(guarded.write(large("late"), 0), other.write(large("other"), 0)))
+		o.evict()
+		o.must(o.mustOpen(o.peer, "lock").flock(wire.LockWrite, false))
+		o.peer.expect("guarded", []byte{})
+		o.failOver()
+		o.comeBack("locks /lock", "data /guarded")
+		o.peer.expect("guarded", []byte{})
+		o.peer.expect("other", large("other"))
+	})
+}

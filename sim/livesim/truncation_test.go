@@ -28,6 +28,12 @@ func TestAsynchronousTruncationMeetsFaults(t *testing.T) {
 		"eviction and a reader": func(o outage) []byte {
 			o.evict()
 			o.peer.expect("d/f", data)
+			o.comeBack()
+			return data[:kept]
+		},
+		"eviction and a writer": func(o outage) []byte {
+			o.evict()
+			o.must(o.peer.writeFile("d/f", data))
 			o.comeBack("setattr /d/f")
 			if err := o.mustOpen(o.away, "d/f").close(); !errors.Is(err, client.ErrLost) {
 				o.Errorf("close: %v, want the loss", err)

@@ -2,6 +2,7 @@ package delegation_test
 
 import (
 	"cmp"
+	"errors"
 	"syscall"
 	"testing"
 	"time"
@@ -138,8 +139,10 @@ func TestRefusedChangeFailsTheNextFsync(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
 		w.Refuse(s.delegate(), syscall.ENOSPC)
 		_, known := w.Root.Entry("a")
-		ct.Equal(w, "errors, and the name is known", []any{w.Root.Errors.Last(), w.Inodes.Get(100).Errors.Last(), known},
-			[]any{syscall.EIO, syscall.EIO, false})
+		failed := errors.Is(w.Root.Errors.Last(), syscall.EIO) && errors.Is(w.Inodes.Get(100).Errors.Last(), syscall.EIO)
+		ct.Equal(w, "errors, and the name is known", []bool{failed, known}, []bool{true, false})
+		lost, _ := w.Caps.Losses.From(0)
+		ct.Equal(w, "loss", lost[0].What+" "+lost[0].Path, "create /a")
 	})
 }
 

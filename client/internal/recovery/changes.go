@@ -38,6 +38,9 @@ func (ch *strandedChange) applied() bool {
 	return ok
 }
 
+// pending reports whether the change has to be repeated.
+func (ch *strandedChange) pending() bool { return ch.acknowledged && !ch.repeated && !ch.applied() }
+
 func (ch *strandedChange) names() []entryName {
 	switch req := ch.call.Req; {
 	case req.Op == wire.OpRename:
@@ -96,17 +99,21 @@ func (r *reclaim) strandChange(cl *request.Call, acknowledged bool) *strandedCha
 func (r *reclaim) repeatChanges(o *op.Op) {
 	r.lostNames = map[entryName]bool{}
 	for _, ch := range r.changes {
-		if ch.acknowledged && !ch.repeated && !ch.applied() && !r.over() && r.repeat(o, ch) != nil {
-			for _, name := range ch.names() {
-				r.lostNames[name] = true
-			}
+		if !ch.pending() || r.over() || r.repeat(o, ch) == nil || r.over() {
+			continue
+		}
+		for _, name := range ch.names() {
+			r.lostNames[name] = true
+		}
+		if f := r.files[ch.inodes[2]]; f != nil && f.unlocked {
+			r.lostLocks = true // with the file that they were on
 		}
 	}
 }
 
 // repeat sends a request again. The rank refuses it if it would affect what another client has changed.
 func (r *reclaim) repeat(o *op.Op, ch *strandedChange) error {
-	req, replacer := *ch.call.Req, r.Inodes.Get(ch.call.Replacer)
+	req, replacer := *ch.call.Req, r.Inodes.Get(ch.call.Replacer())
 	req.Flags = wire.ReqReclaim
 	req.Release = nil
 	switch {

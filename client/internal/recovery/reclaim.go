@@ -45,7 +45,7 @@ type evictedSession struct {
 // finished. Without inherit it is lost.
 func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	next := &reclaim{Recovery: r, ranks: map[*session.Session]*evictedSession{}, files: map[*inode.Inode]*strandedFile{},
-		lostNames: map[entryName]bool{}, missed: map[string]bool{}}
+		missed: map[string]bool{}}
 	if old := r.reclaim; old != nil && inherit {
 		old.takeFlushes(false)
 		*next = *old
@@ -111,8 +111,9 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 		return
 	}
 	r.takeFlushes(true)
+	r.restoreLocks(o)
 	r.repeatChanges(o)
-	r.restoreFiles(o)
+	r.eachFile(o, func(o *op.Op, f *strandedFile) { r.restore(o, f) })
 	if r.over() {
 		return
 	}
@@ -172,6 +173,10 @@ func (r *reclaim) takeFlushes(all bool) {
 // newCall makes a request of the reclaim itself. If it succeeds, then runs before any later message is
 // handled. then may be nil.
 func (r *reclaim) newCall(req *wire.Request, then func(*wire.Reply)) *request.Call {
+	req.Relocked = wire.RelockedAll
+	if r.lostLocks {
+		req.Relocked = wire.RelockedNotAll
+	}
 	cl := r.Requests.New(req)
 	cl.Abandoned = true
 	if req.Op == wire.OpSetlk {
@@ -214,7 +219,24 @@ func (r *reclaim) noteSnapshot(m *wire.Reply, path string, uid uint32) {
 	r.Env.Log.Warn().Err(cause).Str("file", path).Msg("a snapshot is incomplete")
 }
 
-func (r *reclaim) restoreFiles(o *op.Op) {
+// restoreLocks comes first, because a lost lock limits what else may be restored. It leaves out the files
+// that have yet to be created again.
+func (r *reclaim) restoreLocks(o *op.Op) {
+	unborn := map[wire.Ino]bool{}
+	for _, ch := range r.changes {
+		if req := ch.call.Req; ch.pending() && session.MakesFile(req.Op) {
+			unborn[req.GivenIno] = true
+		}
+	}
+	r.eachFile(o, func(o *op.Op, f *strandedFile) {
+		if f.unlocked && !unborn[f.in.Ino] && !r.over() && r.relock(o, f) != nil && !r.over() {
+			r.lose(f)
+		}
+	})
+}
+
+// eachFile visits several files at a time.
+func (r *reclaim) eachFile(o *op.Op, visit func(*op.Op, *strandedFile)) {
 	const parallel = 32
 	queue := slices.Collect(maps.Values(r.files))
 	var wg sync.WaitGroup
@@ -225,7 +247,7 @@ func (r *reclaim) restoreFiles(o *op.Op) {
 			for len(queue) > 0 {
 				f := queue[0]
 				queue = queue[1:]
-				r.restore(o, f)
+				visit(o, f)
 			}
 		})
 	}
@@ -245,9 +267,9 @@ func (r *reclaim) end(o *op.Op) {
 	var again []*request.Call
 	for _, ch := range r.changes {
 		switch cl := ch.call; {
-		case ch.acknowledged && (ch.repeated || ch.applied()):
-		case ch.acknowledged:
+		case ch.pending():
 			r.Replies.Lost(o, cl.Req, ch.path, op.ErrLost)
+		case ch.acknowledged:
 		case ch.applied(): // this stands in for the lost reply
 			m := &wire.Reply{Tid: cl.Req.Tid}
 			if op := cl.Req.Op; delegation.MakesInode(op) || op == wire.OpTmpfile || op == wire.OpLink {

@@ -30,7 +30,8 @@ type strandedFile struct {
 	truncSeq, timeSeq uint32
 
 	unstored    bool // data or set are still to be written back, or a write was in flight
-	recoverable bool // the rank finds the size in the objects, so only the exact times are at stake
+	recoverable bool // no loss is to be reported: the rank finds the size in the objects
+	baseless    bool // a mapping has pages that may be written back only if nobody else has changed the file
 	unlinked    bool // it is open without a name, and needs a cap to stay
 	unlocked    bool // the rank has yet to grant the file's locks again
 	lost        bool
@@ -41,7 +42,8 @@ type strandedFile struct {
 func (r *reclaim) strand(in *inode.Inode) {
 	unstored := in.Buffer != nil || in.Dirty.Unsent() || in.Use.Writes() > 0
 	unlinked := in.IsFile() && in.Attr.Nlink == 0 && in.Used()
-	f, changed := r.files[in], unstored || in.Dirty.Flushes() > 0
+	baseless := in.Mapping.HasBaseless() && !in.Mapping.Lost()
+	f, changed := r.files[in], unstored || baseless || in.Dirty.Flushes() > 0
 	switch {
 	case f == nil && !changed && !unlinked && in.Locks.Empty():
 		return
@@ -56,7 +58,9 @@ func (r *reclaim) strand(in *inode.Inode) {
 		f.data = in.Buffer.All()
 		f.attr, f.set = in.Attr, in.Dirty.Mask()
 		f.truncSeq, f.timeSeq = in.TruncSeq, in.TimeSeq
-		f.unstored = unstored
+		f.unstored = unstored || baseless
+		f.recoverable = !unstored
+		f.baseless = baseless
 		r.Data.Drop(in)
 	}
 	f.unlinked = unlinked
@@ -153,6 +157,9 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 		r.Data.Put(in, e.Data, e.Off)
 	}
 	f.data, f.unstored = nil, false
+	if f.baseless && in.Mapping.HasBaseless() {
+		in.Mapping.NoteBaseless()
+	}
 	in.Reapply(f.attr, f.set, f.timeSeq)
 	r.Data.Flush(in)
 }

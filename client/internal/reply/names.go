@@ -130,7 +130,7 @@ func (a *Applier) renamed(cl *request.Call, from, to *inode.Inode) {
 	source, knowsSource := from.Believes(r.Name)
 	target, knowsTarget := to.Believes(r.NewName)
 	if target != 0 || !knowsTarget {
-		cl.Replacer = source
+		cl.Replaced(source)
 	}
 	oneRank := from.At == to.At && !from.HasParts() && !to.HasParts()
 	known := r.RenameFlags&wire.RenameWhiteout == 0 && knowsSource && knowsTarget && source != 0 && oneRank

@@ -185,7 +185,7 @@ func (a *Applier) Lost(o *op.Op, req *wire.Request, path string, cause error) {
 	for _, ino := range [...]wire.Ino{req.Ino, req.NewDir, req.GivenIno} {
 		mark := o.Mark()
 		if in := a.Inodes.LockBy(o, a.Inodes.Directory, ino); in != nil {
-			in.Fail(op.ErrLost)
+			in.Fail(cause)
 			a.Caps.Void(in, false)
 		}
 		o.Unlock(mark)
@@ -204,7 +204,7 @@ func (a *Applier) PathOf(req *wire.Request) string {
 func (a *Applier) Settled(o *op.Op, cl *request.Call, errno uint32) {
 	a.ran(o, cl, errno)
 	if errno != 0 && cl.Reply != nil { // an asynchronous or replayed request
-		a.Lost(o, cl.Req, a.PathOf(cl.Req), fmt.Errorf("the rank refused it: %w", syscall.Errno(errno)))
+		a.Lost(o, cl.Req, a.PathOf(cl.Req), fmt.Errorf("%w: the rank refused the change (%s)", syscall.EIO, syscall.Errno(errno).Error()))
 	}
 	if session.MakesFile(cl.Req.Op) {
 		a.Inodes.Visit(o, cl.Req.GivenIno, func(in *inode.Inode) {

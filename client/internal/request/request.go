@@ -40,10 +40,9 @@ type Sender struct {
 // Call is a request with what the cache needs to judge its reply.
 type Call struct {
 	session.Call
-	Target   *inode.Inode // of the reply, with a reference that Finish passes to the caller
-	Age      dentry.Age   // of a listing
-	Replacer wire.Ino     // the inode that a rename has moved, unless the new name is known to have been free
-	Replay   bool         // the rank's next holder has yet to run it again
+	Target *inode.Inode // of the reply, with a reference that Finish passes to the caller
+	Age    dentry.Age   // of a listing
+	Replay bool         // the rank's next holder has yet to run it again
 
 	// Awaits are the directories, the inode and the replaced inode of an asynchronous request. They
 	// are referenced until the rank has run it.
@@ -56,10 +55,11 @@ type Call struct {
 	// SavedUnlock makes a successor process unlock, until there is a reply.
 	SavedUnlock *mountstate.Lock
 
-	sender *Sender
-	hops   int
-	moves  uint64 // of the Sender when it was sent
-	gen    uint64 // of the directory's names then, if Fs was held
+	sender   *Sender
+	hops     int
+	replacer wire.Ino
+	moves    uint64 // of the Sender when it was sent
+	gen      uint64 // of the directory's names then, if Fs was held
 }
 
 // Of returns the Call that a session's call is part of.
@@ -68,6 +68,12 @@ func Of(cl *session.Call) *Call { return cl.Owner.(*Call) }
 func (cl *Call) Answered(o *op.Op, m *wire.Reply) { cl.sender.Replies.Answered(o, cl, m) }
 func (cl *Call) Settled(o *op.Op, errno uint32)   { cl.sender.Replies.Settled(o, cl, errno) }
 func (cl *Call) Replayed(o *op.Op)                { cl.sender.Replies.Replayed(o, cl) }
+
+// Replaced records that a rename has moved an inode to a name that may have been in use.
+func (cl *Call) Replaced(by wire.Ino) { cl.replacer = by }
+
+// Replacer returns that inode, or 0.
+func (cl *Call) Replacer() wire.Ino { return cl.replacer }
 
 // Predates reports whether the reply may be older than a change of this client in dir: an asynchronous
 // one, or a rename that another rank has answered.

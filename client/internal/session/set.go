@@ -194,7 +194,8 @@ func (t *Set) Wake(all bool) {
 // Restart makes the client a new instance without sessions, since a fence covers all ranks. With
 // inherit the ranks are asked what the old instance had got done. Calls wait until EndReclaim.
 func (t *Set) Restart(inherit bool) {
-	if t.evicted = cmp.Or(t.evicted, t.Instance); !inherit {
+	t.evicted = cmp.Or(t.evicted, t.Instance)
+	if !inherit {
 		t.evicted = wire.Instance{}
 	}
 	for _, s := range t.All() {

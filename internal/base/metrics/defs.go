@@ -117,6 +117,8 @@ var Defs = []Def{
 	d("mds_frozen_seconds_total", Counter, "mds", "Time subtrees spent frozen."),
 	d("mds_frozen_longest_seconds", Gauge, "mds", "Longest freeze since the rank started."),
 	d("mds_evictions_total", Counter, "mds", "Clients evicted."),
+	d("mds_absent_clients", Gauge, "mds", "Evicted clients that may still return with their changes."),
+	d("mds_client_losses_total", Counter, "mds", "Entries of `capstan lost` that mounts have reported."),
 	d("mds_sessions", Gauge, "mds", "Sessions by state.", "state"),
 	d("mds_caps", Gauge, "mds", "Caps that clients hold."),
 	d("mds_leases", Gauge, "mds", "Dentry leases that clients hold."),

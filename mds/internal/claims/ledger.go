@@ -2,7 +2,7 @@
 //
 // The client is believed in what it held, as after a failover. The question is only whether another
 // client has come between. For changes, the inode has the answer (record.Inode.ChangedSince). File locks
-// leave no trace there, so the Ledger notes those that an absent client may have held.
+// and reads leave no trace there, so the Ledger notes them for the files that an absent client may have had.
 //
 // A Ledger changes only by Apply. Its other methods return changes, which the caller journals and applies.
 package claims
@@ -19,36 +19,49 @@ import (
 // Beyond the first two limits, the oldest absences end.
 const (
 	MaxAbsences = 4096
-	maxItems    = 1 << 18 // completed requests and locked files of all of them
+	maxItems    = 1 << 18 // completed requests and listed files of all of them
 	// MaxApplied limits the completed requests of one absence.
 	MaxApplied = 1 << 16
-	// MaxLocked limits its locked files. With more it has AnyLock instead.
-	MaxLocked = 1 << 13
-	// MaxLockUses limits the files whose locks are noted because of AnyLock. Beyond it AnyLock is void.
-	MaxLockUses = 1 << 15
+	// MaxListed limits each of its lists of files. Beyond it they are Unknown.
+	MaxListed = 1 << 13
+	// MaxUses limits the files whose locks are noted, and those whose reads are. Beyond it a floor rises.
+	MaxUses     = 1 << 15
 	maxKept     = 1 << 13
 	lifeSeconds = 24 * 3600
 )
 
 // Ledger is what one rank remembers of evicted sessions.
 type Ledger struct {
-	absent           map[uint64]*record.Absence // by session
-	locks            map[wire.Ino]record.LockUse
-	kept             map[wire.Ino]uint64
-	floor, lockFloor wire.Epoch
+	absent                      map[uint64]*record.Absence // by session
+	locks                       map[wire.Ino]record.LockUse
+	kept                        map[wire.Ino]uint64
+	reads                       map[wire.Ino]wire.Epoch
+	floor, lockFloor, readFloor wire.Epoch
 
 	// These follow from absent.
-	heirs   map[uint64]*record.Absence
-	watched map[wire.Ino]int // how many list the file in Locked
-	items   int
-	newest  wire.Epoch // of the fences
-	anyLock bool       // one has a valid AnyLock
+	heirs             map[uint64]*record.Absence
+	watched, changing listings // by Locked and by Changing
+	items             int
+	newest            wire.Epoch // of the fences
+	anyLock, anyRead  bool       // are noted, because one is Unknown
+}
+
+// listings counts the absences that list an inode.
+type listings map[wire.Ino]int
+
+func (counts listings) add(inos []wire.Ino, n int) {
+	for _, ino := range inos {
+		counts[ino] += n
+		if counts[ino] == 0 {
+			delete(counts, ino)
+		}
+	}
 }
 
 // New returns an empty ledger.
 func New() *Ledger {
 	return &Ledger{absent: map[uint64]*record.Absence{}, locks: map[wire.Ino]record.LockUse{}, kept: map[wire.Ino]uint64{},
-		heirs: map[uint64]*record.Absence{}, watched: map[wire.Ino]int{}}
+		heirs: map[uint64]*record.Absence{}, reads: map[wire.Ino]wire.Epoch{}, watched: listings{}, changing: listings{}}
 }
 
 // Len counts the absences.
@@ -77,12 +90,16 @@ func (l *Ledger) Apply(c *record.Claims) {
 		use.Exclusive = max(use.Exclusive, l.locks[use.Ino].Exclusive)
 		l.locks[use.Ino] = use
 	}
+	for _, read := range c.Reads {
+		l.reads[read.Ino] = max(l.reads[read.Ino], read.At)
+	}
 	for _, file := range c.Kept {
 		l.kept[file.Ino] = file.Session
 	}
-	if len(c.Absent)+len(c.Ended) > 0 || c.Floor > l.floor || c.LockFloor > l.lockFloor {
+	if len(c.Absent)+len(c.Ended) > 0 || c.Floor > l.floor || c.LockFloor > l.lockFloor || c.ReadFloor > l.readFloor {
 		l.floor = max(l.floor, c.Floor)
 		l.lockFloor = max(l.lockFloor, c.LockFloor)
+		l.readFloor = max(l.readFloor, c.ReadFloor)
 		l.review()
 	}
 }
@@ -93,9 +110,8 @@ func (l *Ledger) add(a *record.Absence) {
 		l.heirs[a.Heir] = a
 	}
 	l.items += itemsOf(a)
-	for _, ino := range a.Locked {
-		l.watched[ino]++
-	}
+	l.watched.add(a.Locked, +1)
+	l.changing.add(a.Changing, +1)
 }
 
 func (l *Ledger) remove(session uint64) {
@@ -108,22 +124,24 @@ func (l *Ledger) remove(session uint64) {
 		delete(l.heirs, a.Heir)
 	}
 	l.items -= itemsOf(a)
-	for _, ino := range a.Locked {
-		if l.watched[ino]--; l.watched[ino] == 0 {
-			delete(l.watched, ino)
-		}
-	}
+	l.watched.add(a.Locked, -1)
+	l.changing.add(a.Changing, -1)
 }
 
-func itemsOf(a *record.Absence) int { return len(a.Applied) + len(a.Locked) }
+func itemsOf(a *record.Absence) int { return len(a.Applied) + len(a.Locked) + len(a.Changing) }
 
-// review forgets the locks that no absence needs to know of.
+// review forgets the locks and reads that no absence needs to know of.
 func (l *Ledger) review() {
 	l.newest = 0
 	l.anyLock = false
+	l.anyRead = false
 	for _, a := range l.absent {
 		l.newest = max(l.newest, a.Fence)
-		l.anyLock = l.anyLock || l.hasAnyLock(a)
+		l.anyLock = l.anyLock || l.locksUnknown(a)
+		l.anyRead = l.anyRead || a.Unknown && a.Fence > max(l.floor, l.readFloor)
+	}
+	if l.newest <= l.readFloor {
+		clear(l.reads)
 	}
 	if !l.anyLock {
 		maps.DeleteFunc(l.locks, func(ino wire.Ino, _ record.LockUse) bool { return l.watched[ino] == 0 })
@@ -138,12 +156,15 @@ func (l *Ledger) oldestFirst() []*record.Absence {
 
 // All returns the change that makes an empty ledger equal to l.
 func (l *Ledger) All() *record.Claims {
-	c := &record.Claims{Floor: l.floor, LockFloor: l.lockFloor}
+	c := &record.Claims{Floor: l.floor, LockFloor: l.lockFloor, ReadFloor: l.readFloor}
 	for _, a := range l.oldestFirst() {
 		c.Absent = append(c.Absent, *a)
 	}
 	for _, ino := range slices.Sorted(maps.Keys(l.locks)) {
 		c.Locks = append(c.Locks, l.locks[ino])
+	}
+	for _, ino := range slices.Sorted(maps.Keys(l.reads)) {
+		c.Reads = append(c.Reads, record.Read{Ino: ino, At: l.reads[ino]})
 	}
 	for _, ino := range slices.Sorted(maps.Keys(l.kept)) {
 		c.Kept = append(c.Kept, record.KeptFile{Ino: ino, Session: l.kept[ino]})
@@ -156,11 +177,14 @@ func (l *Ledger) ForExport(exported func(wire.Ino) bool) *record.Claims {
 	c := l.All()
 	c.Kept = nil
 	c.Locks = slices.DeleteFunc(c.Locks, func(use record.LockUse) bool { return !exported(use.Ino) })
+	c.Reads = slices.DeleteFunc(c.Reads, func(read record.Read) bool { return !exported(read.Ino) })
+	stays := func(ino wire.Ino) bool { return !exported(ino) }
 	for i := range c.Absent {
 		a := &c.Absent[i]
 		a.Local = false
 		a.Applied = nil
-		a.Locked = slices.DeleteFunc(slices.Clone(a.Locked), func(ino wire.Ino) bool { return !exported(ino) })
+		a.Locked = slices.DeleteFunc(slices.Clone(a.Locked), stays)
+		a.Changing = slices.DeleteFunc(slices.Clone(a.Changing), stays)
 	}
 	return c
 }
@@ -171,14 +195,19 @@ func Merge(a record.Absence, other *record.Absence) record.Absence {
 		return a
 	}
 	a.Fence = min(a.Fence, other.Fence)
-	a.AnyLock = a.AnyLock || other.AnyLock
-	a.Locked = slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Locked, other.Locked))))
+	a.Unknown = a.Unknown || other.Unknown
+	a.Locked = union(a.Locked, other.Locked)
+	a.Changing = union(a.Changing, other.Changing)
 	for _, r := range other.Inos {
 		if !slices.Contains(a.Inos, r) {
 			a.Inos = append(slices.Clip(a.Inos), r)
 		}
 	}
 	return a
+}
+
+func union(a, b []wire.Ino) []wire.Ino {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 // Expired returns the change that ends the absences that are too old or too many, or nil. It raises the

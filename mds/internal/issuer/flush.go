@@ -29,17 +29,16 @@ func (c *Caps) Flushed(s *sessions.Session, m *wire.CapUpdate) bool {
 	return true
 }
 
-// setsSize reports whether a flush has a size that no truncation has outdated.
+// setsSize reports whether a flush has a size that no truncation has outdated. An older client's count
+// stays ahead if a failover has lost its truncation.
 func setsSize(in *cache.Inode, m *wire.CapUpdate) bool {
-	return m.Set&wire.SetSize != 0 && m.TruncSeq == in.Rec.TruncSeq && in.IsReg()
+	return m.Set&wire.SetSize != 0 && m.TruncSeq >= in.Rec.TruncSeq && in.IsReg()
 }
 
 // misfit says why the size or data of a flush cannot be stored whole, or returns "".
 func (c *Caps) misfit(in *cache.Inode, m *wire.CapUpdate) string {
 	v, inline := &in.Rec, uint64(len(m.Inline))
 	switch {
-	case m.Set&wire.SetSize != 0 && m.TruncSeq > v.TruncSeq:
-		return "it follows a truncation that is not known"
 	case !setsSize(in, m):
 		return ""
 	case m.Attr.Size > max(v.Size, v.Reach):

@@ -126,7 +126,7 @@ func TestFlushAppliesOnceAndWithinTheRange(t *testing.T) {
 	for _, c := range []struct {
 		tid        wire.Tid
 		size, want uint64
-	}{{1, 10, 10}, {1, 20, 10}, {2, 1 << 40, 1 << 22}} {
+	}{{1, 10, 10}, {1, 20, 10}, {2, 1 << 22, 1 << 22}, {3, 1 << 40, 1 << 22}} {
 		f.answer(wire.CapUpdate{Dirty: caps.FileWr, FlushTid: c.tid, Set: wire.SetSize, Attr: wire.SetAttr{Size: c.size}})
 		if f.file.Rec.Size != c.want {
 			t.Errorf("%+v: size %d", c, f.file.Rec.Size)

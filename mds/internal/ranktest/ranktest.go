@@ -200,6 +200,7 @@ func (host) FlushBefore(journal.Pos)                   {}
 func (fragHost) MustMerge(*cache.Dir) bool             { return false }
 func (fragHost) MustStaySplit(*cache.Dir) bool         { return false }
 func (fragHost) Limits() dirfrag.Limits                { return dirfrag.Limits{Split: 1 << 30} }
+func (capHost) Abandoned(string, *cache.Inode)         {}
 func (capHost) Prepared(*cache.Inode) bool             { return false }
 func (capHost) Distributed(*cache.Inode) bool          { return false }
 func (capHost) Exact(*cache.Inode) bool                { return true }

@@ -12,8 +12,11 @@ type Claims struct {
 	Ended  []uint64  // sessions whose records are dropped
 	Locks  []LockUse
 	Kept   []KeptFile
-	// A session that was fenced up to Floor may reclaim nothing. Up to LockFloor, AnyLock is void.
-	Floor, LockFloor wire.Epoch
+	Reads  []Read
+
+	// A session that was fenced up to Floor may reclaim nothing. Up to LockFloor it may take only the locks
+	// of listed files again. Up to ReadFloor, others count as having read every file.
+	Floor, LockFloor, ReadFloor wire.Epoch
 }
 
 // Absence is an evicted session whose client may return.
@@ -24,11 +27,12 @@ type Absence struct {
 	Awaited  int64      // Unix seconds: until then its silence alone would not have ended it
 	Heir     uint64     // the session that is reclaiming; 0: none
 
-	Local   bool        // it was a session of this rank, and Applied is complete
-	Applied []Completed // requests and flushes that took effect, and that it has not acknowledged
-	Inos    []InoRange  // have the numbers of its creates that did not take effect
-	Locked  []wire.Ino  // sorted: the files on which it had locks
-	AnyLock bool        // it may have had others
+	Local    bool        // it was a session of this rank, and Applied is complete
+	Applied  []Completed // requests and flushes that took effect, and that it has not acknowledged
+	Inos     []InoRange  // have the numbers of its creates that did not take effect
+	Locked   []wire.Ino  // sorted: the files on which it had locks
+	Changing []wire.Ino  // sorted: the files that it could write, and the directories delegated to it
+	Unknown  bool        // these two lists are incomplete
 }
 
 // InoRange is a range of inode numbers.
@@ -41,6 +45,12 @@ func (r InoRange) Has(ino wire.Ino) bool { return ino >= r.Next && ino < r.End }
 type LockUse struct {
 	Ino               wire.Ino
 	Shared, Exclusive wire.Epoch
+}
+
+// Read has the barrier at which a client last got the right to read a file.
+type Read struct {
+	Ino wire.Ino
+	At  wire.Epoch
 }
 
 // KeptFile is a deleted file that an evicted session was writing.
@@ -67,14 +77,19 @@ func DecodeClaims(b []byte) (*Claims, error) {
 // over that, so they can still follow and take over the journal during an upgrade.
 func (c *Claims) Row() Transaction { return Transaction{State: Finished, Part: c.Encode()} }
 
-// ClaimsAmong returns the record that Row has wrapped, or nil. An entry has at most one.
-func ClaimsAmong(rows []Transaction) (c *Claims, err error) {
+// ClaimsAmong returns the records that Row has wrapped.
+func ClaimsAmong(rows []Transaction) (list []*Claims, err error) {
 	for _, row := range rows {
-		if row.State == Finished && row.ID == 0 && len(row.Part) > 0 {
-			c, err = DecodeClaims(row.Part)
+		if row.State != Finished || row.ID != 0 || len(row.Part) == 0 {
+			continue
 		}
+		c, err := DecodeClaims(row.Part)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, c)
 	}
-	return c, err
+	return list, nil
 }
 
 // The upper half of an inode's change counter is the barrier at which a client last changed it. So the

@@ -142,3 +142,6 @@ func TestAFlushThatClientReplayDropsIsReplacedByAProbe(t *testing.T) {
 		t.Errorf("rank %v, size %d", f.Env.State, file.Rec.Size)
 	}
 }
+
+func (others) LockedBy(*sessions.Session, int) ([]wire.Ino, bool) { return nil, false }
+func (others) BurnedInos() sessions.InoRange                      { return sessions.InoRange{} }

@@ -46,14 +46,16 @@ func (q *Request) checkClaims() errno.Code {
 }
 
 func (q *Request) mayReclaim() bool {
-	fence, s := q.Fence(), q.Session
+	fence, s, absences := q.Fence(), q.Session, &q.p.Sessions.Absences
 	switch {
 	case fence == 0:
 		return false
+	case q.Op == wire.OpSetlk:
+		return !q.In.Rec.ChangedSince(fence) && absences.MayRelock(s, q.In, q.Lock.Type)
+	case absences.BreaksLock(s, q.In, q.Relocked), absences.BreaksLock(s, q.In2, q.Relocked):
+		return false
 	case q.Op == wire.OpOpen: // it waits until other writers have flushed, and is then checked again
 		return !q.In.Rec.ChangedSince(fence)
-	case q.Op == wire.OpSetlk:
-		return !q.In.Rec.ChangedSince(fence) && q.p.Sessions.Absences.MayRelock(s, q.In, q.Lock.Type)
 	}
 	return !Contested(q.In, s.ID(), fence) && !Contested(q.In2, s.ID(), fence)
 }

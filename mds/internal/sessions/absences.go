@@ -15,8 +15,8 @@ import (
 type Absences struct {
 	t      *Table
 	ledger *claims.Ledger
-	// lockStamp is the end of the last entry that has noted a lock.
-	lockStamp journal.Pos
+	// noted is the end of the last entry that has noted a lock or a read.
+	noted journal.Pos
 	// olderAt is when this rank last took inodes over from one before version 0.5.0, which does not
 	// record when clients change them; 0: never.
 	olderAt int64
@@ -31,15 +31,17 @@ func (x *Absences) Of(session uint64) *record.Absence { return x.ledger.Of(sessi
 // Awaited reports whether a client that this rank has evicted is still expected back.
 func (x *Absences) Awaited() bool { return x.ledger.Awaits(x.t.Env.Wall.Sec) }
 
-// commit applies and journals a change, which may be nil.
+// commit applies and journals a change, which may be nil. While an entry is open, it goes with the next.
 func (x *Absences) commit(c *record.Claims) journal.Pos {
 	if c == nil {
 		return 0
 	}
 	x.ledger.Apply(c)
-	e := x.t.Updates.Begin()
-	e.Parts = append(e.Parts, c.Row())
-	return x.t.Updates.Submit(e)
+	x.t.Updates.Defer(c.Row())
+	if x.t.Updates.Busy() {
+		return 0
+	}
+	return x.t.Updates.Submit(x.t.Updates.Begin())
 }
 
 // Row returns the whole ledger for a segment head.
@@ -53,8 +55,8 @@ func (x *Absences) Replay(e *record.Entry) error {
 		x.ledger = claims.New()
 		x.olderAt = x.t.Env.Now
 	}
-	c, err := record.ClaimsAmong(rows)
-	if c != nil {
+	changes, err := record.ClaimsAmong(rows)
+	for _, c := range changes {
 		x.ledger.Apply(c)
 		x.olderAt = 0
 	}
@@ -67,6 +69,9 @@ func (x *Absences) Export(inodes []*cache.Inode) []byte {
 	if x.Len() > 0 {
 		for _, in := range inodes {
 			exported[in.Ino()] = true
+			if in.Primary() != nil { // that of a fragment stays behind
+				exported[in.Parent().Ino()] = true
+			}
 		}
 	}
 	return x.ledger.ForExport(func(ino wire.Ino) bool { return exported[ino] }).Encode()
@@ -127,10 +132,14 @@ func (x *Absences) begin(s *Session, fence wire.Epoch) {
 	}
 	if s.unrecovered {
 		a.Inos = []record.InoRange{t.Host.BurnedInos()}
-		a.AnyLock = true
+		a.Unknown = true
 	} else {
 		a.Inos = []record.InoRange{s.Inos}
-		a.Locked, a.AnyLock = t.Locks.LockedBy(s, claims.MaxLocked)
+		a.Locked, a.Unknown = t.Locks.LockedBy(s, claims.MaxListed)
+		if a.Changing = t.Caps.ChangedBy(s); len(a.Changing) > claims.MaxListed {
+			a.Changing = nil
+			a.Unknown = true
+		}
 	}
 	a = claims.Merge(claims.Merge(a, known), x.ledger.InheritedBy(s.ID())) // it may not have finished a reclaim
 	x.commit(&record.Claims{Absent: []record.Absence{a}})
@@ -201,12 +210,33 @@ func (x *Absences) FenceOf(s *Session) wire.Epoch {
 
 // NoteLock precedes the grant of a file lock, and returns the stamp of that grant.
 func (x *Absences) NoteLock(in *cache.Inode, typ wire.LockType) journal.Pos {
-	x.lockStamp = max(x.lockStamp, x.commit(x.ledger.Locked(in.Ino(), typ, x.t.Store.Barrier())))
-	return x.lockStamp
+	x.noted = max(x.noted, x.commit(x.ledger.Locked(in.Ino(), typ, x.t.Store.Barrier())))
+	return x.noted
 }
 
 // MayRelock reports whether s may take a lock of its client's evicted session again.
 func (x *Absences) MayRelock(s *Session, in *cache.Inode, typ wire.LockType) bool {
 	a := x.InheritedBy(s)
 	return x.ledger.Stands(a) && x.ledger.MayRelock(a, in.Ino(), typ)
+}
+
+// NoteRead precedes the grant of Fr, which must wait for Noted.
+func (x *Absences) NoteRead(s *Session, ino, dir wire.Ino) {
+	if x.ledger.InheritedBy(s.ID()) == nil {
+		x.noted = max(x.noted, x.commit(x.ledger.Read(ino, dir, x.t.Store.Barrier())))
+	}
+}
+
+// Noted returns the stamp of all locks and reads that have been noted.
+func (x *Absences) Noted() journal.Pos { return x.noted }
+
+// BreaksLock reports whether a reclaimed change of in, which may be nil, could be one under a lock that
+// another client has taken over. That client must not see a file change after it has read it.
+func (x *Absences) BreaksLock(s *Session, in *cache.Inode, relocked wire.Relocked) bool {
+	a := x.InheritedBy(s)
+	if in == nil || a == nil || !x.ledger.ReadSince(in.Ino(), a.Fence) {
+		return false
+	}
+	mayHaveLocks := a.Unknown || len(a.Locked) > 0 || x.t.Env.HadOthers()
+	return relocked == wire.RelockedNotAll || relocked == wire.RelockedUnknown && mayHaveLocks
 }

@@ -86,3 +86,5 @@ func TestFencedSessionStaysJournaledUntilItsKernelHasForgotten(t *testing.T) {
 		t.Errorf("closed at %d with %d caps left, barrier %d", closed, f.Root.Caps.Len(), f.Store.Barrier())
 	}
 }
+
+func (*host) LockedBy(*sessions.Session, int) ([]wire.Ino, bool) { return nil, false }

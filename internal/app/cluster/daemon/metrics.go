@@ -161,6 +161,8 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 		k.Put("mds_frozen_seconds_total", float64(m.Freezes.FrozenNs)/1e9)
 		k.Put("mds_frozen_longest_seconds", float64(m.Freezes.LongestNs)/1e9)
 		k.Count("mds_evictions_total", m.Counts.Evictions)
+		k.Put("mds_absent_clients", float64(m.Gauges.Absent))
+		k.Count("mds_client_losses_total", m.Gauges.Losses)
 		for state, n := range m.Gauges.Sessions {
 			k.Put("mds_sessions", float64(n), state)
 		}

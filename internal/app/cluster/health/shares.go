@@ -35,7 +35,7 @@ func (p ShareProblems) Warnings() (warnings []Warning) {
 // DelaysClients reports whether a new client would probably have to wait, or would hasten an eviction.
 func DelaysClients(warnings []Warning) bool {
 	return slices.ContainsFunc(warnings, func(w Warning) bool {
-		return w.Severity == sevError || slices.Contains([]string{"RANK_RECOVERING", "RANK_THROTTLED", "WAITING", "CLIENT_SILENT"}, w.Code)
+		return w.Severity == sevError || slices.Contains([]string{"RANK_RECOVERING", "RANK_THROTTLED", "WAITING", "CLIENT_SILENT", "CLIENT_BLOCKED"}, w.Code)
 	})
 }
 
