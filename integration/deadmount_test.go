@@ -82,7 +82,7 @@ func TestEvictedMountWritesBackAndListsTheRest(t *testing.T) {
 	pid := server(t, c, a)
 	stopProcess(t, pid)
 	got, err := os.ReadFile(filepath.Join(b, "theirs", contested))
-	must(t, errors.Join(err, syscall.Kill(pid, syscall.SIGCONT)))
+	must(t, errors.Join(err, os.Truncate(filepath.Join(b, "theirs", contested), 0), syscall.Kill(pid, syscall.SIGCONT)))
 	if len(got) != 0 {
 		t.Fatalf("%d bytes were written back before the stop", len(got))
 	}
@@ -98,4 +98,7 @@ func TestEvictedMountWritesBackAndListsTheRest(t *testing.T) {
 	if len(rows) != 2 || !strings.HasSuffix(rows[1], "data  100000  "+a+`/theirs/con\ntested`) {
 		t.Errorf("capstan lost prints %q", rows)
 	}
+	within(t, 30, "the event of the loss", func() bool {
+		return strings.Contains(c.Must("events", "--conf", c.Conf(), "--kind", "client"), `lost: data of "/theirs/con`)
+	})
 }
