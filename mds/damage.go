@@ -35,6 +35,9 @@ func (r *Rank) runDamage() {
 func (r *Rank) rejournal(d *cache.Dir, dentries []*cache.Dentry) {
 	e := r.updates.BeginUnstamped()
 	e.AddHeader(d)
+	if in := d.Inode(); in.IsStray() && in.Primary() != nil {
+		e.AddDentry(in.Primary()) // or a replay would miss its purge, and write the object again
+	}
 	for _, dn := range dentries {
 		e.AddDentry(dn)
 	}
