@@ -22,30 +22,32 @@ type Files struct {
 func Write(writer Mount, dir string) (*Files, error) {
 	f := &Files{visit: NoVisit, seen: map[*record][]byte{}}
 	for _, use := range []firstUse{readFirst, statFirst, snapshotFirst, appendFirst} {
-		d := &folder{writer: writer, path: dir + "/" + string(use), firstUse: use}
-		if err := d.writeOld(); err != nil {
-			return nil, err
-		}
-		f.folders = append(f.folders, d)
+		f.folders = append(f.folders, &folder{writer: writer, path: dir + "/" + string(use), firstUse: use})
+	}
+	if err := f.eachFolder((*folder).writeOld); err != nil {
+		return nil, err
 	}
 	return f, writer.Sync()
 }
 
-// Resume leaves the writer with open files, locks, delegations and buffers. The fault should follow at once.
-func (f *Files) Resume() error {
-	for _, d := range f.folders {
-		if err := d.reopen(); err != nil {
-			return err
-		}
-	}
-	// In parallel, because an idle delegation soon ends.
+// eachFolder works on all in parallel.
+func (f *Files) eachFolder(do func(*folder) error) error {
 	errs := make([]error, len(f.folders))
-	var writers sync.WaitGroup
+	var all sync.WaitGroup
 	for i, d := range f.folders {
-		writers.Go(func() { errs[i] = d.writeRecent() })
+		all.Go(func() { errs[i] = do(d) })
 	}
-	writers.Wait()
+	all.Wait()
 	return errors.Join(errs...)
+}
+
+// Resume leaves the writer with open files, locks, buffers and delegations. The fault must follow at
+// once, because an idle delegation ends after half a second.
+func (f *Files) Resume() error {
+	if err := f.eachFolder((*folder).reopen); err != nil {
+		return err
+	}
+	return f.eachFolder((*folder).writeRecent)
 }
 
 // Work appends, creates and replaces files. Each has a goroutine, since any call may wait until the

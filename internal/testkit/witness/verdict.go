@@ -46,9 +46,7 @@ func (f *Files) Judge(m Mount, w Fate) error {
 			errs = append(errs, fmt.Errorf("needless loss: %s of %s: %s", l.What, l.Path, l.Cause))
 		}
 	}
-	for _, d := range f.folders {
-		errs = append(errs, f.judgeFolder(m, d, w), d.judgeLock(m, w))
-	}
+	errs = append(errs, f.eachFolder(func(d *folder) error { return errors.Join(f.judgeFolder(m, d, w), d.judgeLock(m, w)) }))
 	return errors.Join(errs...)
 }
 
