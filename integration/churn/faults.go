@@ -14,10 +14,10 @@ import (
 const holdBudget = 10 * time.Second
 
 // inject runs one fault and its repair, and waits until all workers have gone on.
-func (d *director) inject(f site.Fault) {
+func (d *director) inject(f site.Fault, mayBeLong bool) {
 	injector := site.Injector{Cluster: d.cluster, Rand: d.rng, Warn: d.expect}
 	victim, repair := f.Inject(injector)
-	lasts := injector.Duration(d.held < holdBudget)
+	lasts := injector.Duration(mayBeLong)
 	d.logf("%s (%s)", f.Name, victim)
 	if repair != nil {
 		d.logf("for %v", lasts)

@@ -26,7 +26,8 @@ func run(t *testing.T, seed uint64) []string {
 	d := &director{world: w, rng: rand.New(rand.NewPCG(seed, 0)), crew: startCrew(w, seed)}
 	d.crew.awaitOperations(12)
 
-	events := append(d.drawFaults(seed),
+	faults := d.drawFaults(seed)
+	events := append(slices.Clone(faults),
 		site.Fault{Name: "takeover", Inject: d.takeOver},
 		site.Fault{Name: "full-cluster", Inject: d.fillCluster})
 	if site.Encrypts(seed) {
@@ -37,7 +38,8 @@ func run(t *testing.T, seed uint64) []string {
 	}
 	shuffle(d.rng, events)
 	for _, f := range events {
-		d.inject(f)
+		isFault := slices.ContainsFunc(faults, func(drawn site.Fault) bool { return drawn.Name == f.Name })
+		d.inject(f, isFault && d.held < holdBudget)
 	}
 	d.crew.stop()
 
