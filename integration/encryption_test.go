@@ -249,6 +249,9 @@ func TestRotationAndRestoreFromASealedBackup(t *testing.T) {
 		t.Fatalf("the search finds only the keys of %q", got)
 	}
 
+	c.SetSecrets("This file is managed by Ansible and Puppet", next, old)
+	wantRefusal(t, c.Admin, "capstan encryption rotate", "looks like text")
+	c.SetSecrets(old)
 	first.SetSecrets(next, old)
 	wantRefusal(t, c.Admin, "capstan encryption rotate", "give all servers the same; nothing was changed")
 	wantRefusal(t, c.Admin, "capstan health", "SECRET_ROTATING")

@@ -61,6 +61,18 @@ func (s Source) Read(ctx context.Context) (List, error) {
 	return l, nil
 }
 
+// Confirm reads the source again, and fails unless that gives the secret with which first seals.
+func (s Source) Confirm(ctx context.Context, first List) error {
+	second, err := s.Read(ctx)
+	if err != nil {
+		return fmt.Errorf("second reading: %w", err)
+	}
+	if second.secrets[0] != first.secrets[0] {
+		return fmt.Errorf("a second reading of %s gave another first line: it must deliver the same secret each time", s.Name())
+	}
+	return nil
+}
+
 func (s Source) fetch(ctx context.Context) ([]byte, error) {
 	path, isFile := s.File()
 	if !isFile {

@@ -26,9 +26,14 @@ func (c *Cluster) admin(ctx context.Context) *adminc.Client {
 
 // Encryption asks all daemons, and makes them read their secrets again.
 func (c *Cluster) Encryption(ctx context.Context) (*health.Encryption, error) {
+	e, _, err := c.checkEncryption(ctx)
+	return e, err
+}
+
+func (c *Cluster) checkEncryption(ctx context.Context) (*health.Encryption, reports, error) {
 	servers, err := c.Servers(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	admin := c.admin(ctx)
 	answers := adminc.SurveyPatiently[encryption.Report](ctx, admin, admin.Names(""), encryption.CommandCheck)
@@ -38,7 +43,7 @@ func (c *Cluster) Encryption(ctx context.Context) (*health.Encryption, error) {
 			e.Unknown = append(e.Unknown, fmt.Sprintf("server %s: none of its daemons runs", s.Name))
 		}
 	}
-	return e, nil
+	return e, answers, nil
 }
 
 // speaksFor reports whether a daemon of the server was asked. The maps lack those that never started.
@@ -60,9 +65,14 @@ type Rotation struct {
 // Rotate makes all daemons seal their keys with the first secret of their sources. It fails unless
 // every place of the cluster is known to need no other afterwards.
 func (c *Cluster) Rotate(ctx context.Context) (r Rotation, _ error) {
-	before, err := c.Encryption(ctx)
+	before, answers, err := c.checkEncryption(ctx)
 	if err != nil {
 		return r, err
+	}
+	for _, a := range answers {
+		if a.Value.Stray != "" {
+			return r, fmt.Errorf("%s: %s; nothing was changed", a.Value.Host, a.Value.Stray)
+		}
 	}
 	if r.Secret, err = commonSecret(before); err != nil {
 		return r, fmt.Errorf("%w; nothing was changed", err)
@@ -82,6 +92,9 @@ func (c *Cluster) Rotate(ctx context.Context) (r Rotation, _ error) {
 		causes := slices.Compact(slices.Sorted(slices.Values(slices.Concat(failures, after.Unknown))))
 		return r, fmt.Errorf("the rotation is not finished: keep the old secret, and repeat this command once all daemons run\n  %s",
 			strings.Join(causes, "\n  "))
+	}
+	if _, err := commonSecret(after); err != nil { // a new reading must have opened every key
+		return r, fmt.Errorf("keep the old secret, and repeat this command: %w", err)
 	}
 	for _, p := range before.Places {
 		if p.HasKeyFile() && p.Secret != r.Secret {

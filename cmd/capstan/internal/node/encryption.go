@@ -38,6 +38,11 @@ func (o Setup) fingerprints(ctx context.Context) (_ []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if !encryption.HasKey(o.Dir) { // before the cluster admits a host that could not seal its keys
+		if err := errors.Join(secrets.CheckCurrent(), source.Confirm(ctx, secrets)); err != nil {
+			return nil, err
+		}
+	}
 	return secrets.Fingerprints(), encryption.Check(o.Dir)
 }
 

@@ -78,7 +78,7 @@ func (d *Daemon) checkConvertible(ctx context.Context, device string) error {
 	if !slices.ContainsFunc(places, encryption.PlaceReport.IsPlain) {
 		return errors.New("it is encrypted already")
 	}
-	if _, err := d.encryption.Secrets(ctx); err != nil {
+	if _, err := d.encryption.SealingSecrets(ctx); err != nil {
 		return err
 	}
 	if err := encryption.Check(d.dir.Path); err != nil || device == "" {

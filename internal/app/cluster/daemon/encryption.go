@@ -26,6 +26,7 @@ func (d *Daemon) openStore(ctx context.Context) (*encryption.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	store.SetHost(d.env.Conf)
 	d.serveEncryption(ctx, store.Agent(d.env.Conf))
 	return store, store.EncryptIfNew()
 }
@@ -112,7 +113,7 @@ func (d *Daemon) backup(ctx context.Context, index uint64, state mon.State) (mon
 	if !d.encryption.HasSource() {
 		return monbackup.Snapshot{Index: index, State: state.Encode()}, nil
 	}
-	secrets, err := d.encryption.Secrets(context.WithoutCancel(ctx))
+	secrets, err := d.encryption.SealingSecrets(context.WithoutCancel(ctx))
 	if err != nil {
 		return monbackup.Snapshot{}, err
 	}

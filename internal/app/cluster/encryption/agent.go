@@ -32,6 +32,7 @@ type Report struct {
 	HasSource bool          `json:"has_source"`
 	Secrets   []string      `json:"secrets,omitempty"` // the fingerprints of those in the source
 	Problem   string        `json:"problem,omitempty"` // why the source cannot be read
+	Stray     string        `json:"stray,omitempty"`   // why its first line is no secret; only in a fresh report
 	Exposed   string        `json:"exposed,omitempty"` // the secret's file, if it lies on a disk that it protects
 	Places    []PlaceReport `json:"places"`
 }
@@ -139,6 +140,9 @@ func (a *Agent) Report(ctx context.Context, fresh bool) (r Report, err error) {
 	r.Places = append(r.Places, ofHost...)
 	if secrets.Fingerprints() != nil {
 		tryKeys(r.Places, secrets)
+		if err := secrets.CheckCurrent(); err != nil {
+			r.Stray = err.Error()
+		}
 	}
 	r.Exposed, err = a.exposedFile(r.Places)
 	return r, err
@@ -260,8 +264,11 @@ func (a *Agent) exposedFile(places []PlaceReport) (string, error) {
 
 // Rotate seals the keys of all places with the source's first secret.
 func (a *Agent) Rotate(ctx context.Context) (Report, error) {
-	secrets, err := a.Secrets(ctx)
+	secrets, err := a.SealingSecrets(ctx)
 	if err != nil {
+		return Report{}, err
+	}
+	if err := secrets.CheckCurrent(); err != nil { // even if it seals some keys already
 		return Report{}, err
 	}
 	before, err := a.Report(ctx, false)

@@ -13,6 +13,7 @@
 // What holds:
 //   - The key file is durable before anything is encrypted with it, and it is never made for a
 //     directory that is encrypted already. So a wrong or missing secret changes nothing.
+//   - A secret seals only if two readings of its source agree, and it is no stray text (sealing.go).
 //   - A rotation replaces the key file atomically, and rewrites no data.
 //   - Nothing is encrypted in place. A monitor's store is copied. That of an OSD is erased, and the
 //     cluster refills it.

@@ -18,6 +18,14 @@ const confName = "capstan.conf"
 
 func hostPlace(dir string) place { return place{dir, filepath.Join(dir, conf.PrivateDir)} }
 
+// hostDirOf is empty for a configuration without a file.
+func hostDirOf(c *conf.Config) string {
+	if c.Path == "" {
+		return ""
+	}
+	return filepath.Dir(c.Path)
+}
+
 // PrivateDir is where the host with the directory dir keeps files that hold private keys.
 func PrivateDir(dir string) string {
 	if p := hostPlace(dir); HasKey(dir) && exists(p.inner) {
@@ -83,6 +91,11 @@ func OpenHost(ctx context.Context, dir string, source secret.Source) (err error)
 	secrets, err := source.Read(ctx)
 	if err != nil {
 		return fmt.Errorf("%s needs its secret: %w", dir, err)
+	}
+	if !HasKey(dir) {
+		if err := checkSealing(ctx, source, secrets); err != nil {
+			return err
+		}
 	}
 	k, err := p.provideKeys(secrets, source)
 	if err != nil {

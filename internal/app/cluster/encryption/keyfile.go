@@ -108,6 +108,9 @@ func (r keyRecord) save(k *keys, secrets secret.List) (err error) {
 	if r.Sealed, err = secrets.Seal(slices.Concat(k.directory[:], k.device)); err != nil {
 		return err
 	}
+	if _, err := r.open(secrets); err != nil {
+		return fmt.Errorf("try the new key file: %w", err)
+	}
 	return r.write()
 }
 

@@ -147,6 +147,9 @@ func reseal(dir string, secrets secret.List) error {
 	if err != nil {
 		return err
 	}
+	if err := shredOldDrafts(dir, secrets); err != nil {
+		return err
+	}
 	if record.Secret == secrets.Current() {
 		return syncPath(dir) // an earlier attempt may have ended between its rename and its sync
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/base/fscrypt"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 const storeDir = "store"
@@ -25,7 +26,11 @@ type Store struct {
 	secrets secret.List
 	source  secret.Source
 	keys    *keys // nil without a key file
+	hostDir string
 }
+
+// SetHost names the host's configuration, for a store that may lie outside the host's directory.
+func (s *Store) SetHost(c *conf.Config) { s.hostDir = hostDirOf(c) }
 
 // wanted reports whether new data is to be encrypted.
 func (s *Store) wanted() bool { return s.source != "" }
@@ -77,6 +82,10 @@ func (s *Store) MakeDir(path string) (err error) {
 	}
 	if s.keys == nil {
 		if err := Check(s.dir); err != nil {
+			return err
+		}
+		// The source limits the time of its command.
+		if err := checkSealing(context.Background(), s.source, s.secrets, s.hostDir, filepath.Dir(s.dir)); err != nil {
 			return err
 		}
 		if err := s.data.RequireEncryption(); err != nil {
@@ -154,7 +163,7 @@ func Destroy(dir string) (err error) {
 	if !HasKey(dir) {
 		return fmt.Errorf("%s has no key: it is not encrypted", dir)
 	}
-	if err := overwritePath(p.keyPath()); err != nil {
+	if err := errors.Join(eachDraft(dir, overwritePath), overwritePath(p.keyPath())); err != nil {
 		return err
 	}
 	if err := eraseVolume(dir); err != nil {
