@@ -19,7 +19,11 @@ Progress and failures go to standard error. It succeeds only if all is copied an
 			c.Source, c.Destination = args[0], args[1]
 			printer.Out, printer.Progress = cmd.OutOrStdout(), cmd.PrintErrln
 			surviveClosedPipe()
-			return printer.Run(cmd.Context(), &c)
+			err := printer.Run(cmd.Context(), &c)
+			for _, warning := range c.Warnings {
+				cmd.PrintErrln("warning:", warning)
+			}
+			return err
 		}}
 	cmd.Flags().IntVarP(&c.Jobs, "jobs", "j", 32, "files to copy at a time")
 	cmd.Flags().BoolVar(&c.Verify, "verify", false, "read both trees again at the end, and compare them")

@@ -73,6 +73,7 @@ and path. The cut-off date and progress go to standard error.`,
 	cmd.Flags().BoolVar(&purge.Apply, "apply", false, "delete the files")
 	cmd.Flags().StringArrayVar(&patterns, "exclude", nil, "keep the entries that match this `pattern`, as for copy")
 	cmd.Flags().StringArrayVar(&patternFiles, "exclude-from", nil, "read such patterns from this `file`")
+	cmd.Flags().BoolVar(&purge.IncludeVolumes, "include-ro-volumes", false, "also purge directories that are adopted with --ro")
 	cmd.Flags().StringVar(&on, "on", "", "list what it will delete at this `time`: a date, or a wait such as 7d")
 	cmd.Flags().StringVar(&lists, "by-owner", "", "write a list for each owner into this new `directory`")
 	cmd.MarkFlagsMutuallyExclusive("on", "apply")

@@ -42,8 +42,8 @@ var appOrder = []string{
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/mount vfs",
-	"capstanfs s3/registry s3/serving scratch volume",
-	"s3/store shares",
+	"capstanfs s3/registry s3/serving volume",
+	"s3/store scratch shares",
 	"cluster/daemon",
 	"cluster/demo",
 }

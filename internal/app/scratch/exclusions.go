@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/exclude"
@@ -12,50 +14,135 @@ import (
 
 const maxExclusionsMiB = 1
 
-// Exclusions reads patterns from the command line, and from files with one on each line. A pattern that is missed
-// deletes files, so one that begins with the tree's own path is understood too.
-func Exclusions(tree string, patterns, files []string) (exclude.List, error) {
-	for _, file := range files {
-		text, err := smallfile.Read(file, maxExclusionsMiB)
-		if err != nil {
-			return nil, err
-		}
-		if bytes.IndexByte(text, 0) >= 0 {
-			return nil, fmt.Errorf("%s is not text in UTF-8: save it as that", file)
-		}
-		patterns = append(patterns, patternsIn(string(text))...)
-	}
-	absolute, err := filepath.Abs(tree)
-	if err != nil {
-		return nil, err
-	}
-	all := append([]string{}, patterns...)
-	for _, pattern := range patterns {
-		for _, top := range []string{absolute, filepath.Clean(tree)} {
-			if strings.TrimSuffix(pattern, "/") == top {
-				all = append(all, "*")
-			} else if below, inTree := strings.CutPrefix(pattern, top+"/"); inTree {
-				all = append(all, "/"+below)
-			}
-		}
-	}
-	return exclude.Parse(all)
+var trailingComment = regexp.MustCompile(`\s#.*`)
+
+// Exemptions are the entries that a purge keeps, with all below them. A pattern that is missed
+// deletes files, so text that can be read in several ways is read in all of them.
+type Exemptions struct {
+	rules exclude.List
+	whole string // a pattern that covers the whole tree
 }
 
-// patternsIn takes a line with spaces at an end both with and without them.
-func patternsIn(text string) (patterns []string) {
-	for _, line := range strings.FieldsFunc(strings.TrimPrefix(text, "\ufeff"), func(r rune) bool { return r == '\n' || r == '\r' }) {
-		trimmed := strings.TrimSpace(line)
-		if trimmed == "" || strings.HasPrefix(trimmed, "#") {
-			continue
-		}
-		patterns = append(patterns, trimmed)
-		if trimmed != line {
-			patterns = append(patterns, line)
-		}
-		if before, _, commented := strings.Cut(trimmed, " #"); commented {
-			patterns = append(patterns, strings.TrimSpace(before))
+// Exclusions reads patterns from the command line, and from files with one on each line.
+func Exclusions(tree string, patterns, files []string) (e Exemptions, _ error) {
+	absolute, err := filepath.Abs(tree)
+	if err != nil {
+		return e, err
+	}
+	paths := treePaths{given: filepath.Clean(tree), absolute: absolute, resolved: absolute}
+	if resolved, err := filepath.EvalSymlinks(absolute); err == nil { // with --direct it need not exist here
+		paths.resolved = resolved
+	}
+	for _, pattern := range patterns {
+		if err := e.add(paths, &exclude.Rule{Text: pattern}, []string{pattern}); err != nil {
+			return e, err
 		}
 	}
-	return patterns
+	for _, file := range files {
+		if err := e.addFile(paths, file); err != nil {
+			return e, err
+		}
+	}
+	return e, nil
+}
+
+func (e *Exemptions) addFile(paths treePaths, file string) error {
+	text, err := smallfile.Read(file, maxExclusionsMiB)
+	if err != nil {
+		return err
+	}
+	if bytes.IndexByte(text, 0) >= 0 {
+		return fmt.Errorf("%s is not text in UTF-8: save it as that", file)
+	}
+	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
+	for i, line := range strings.Split(lines, "\n") {
+		line = strings.TrimLeft(line, "\ufeff") // joined files have several
+		trimmed := strings.TrimSpace(line)
+		if trimmed == "" || line[0] == '#' {
+			continue
+		}
+		// rsync takes an indented # for a pattern, and version 0.4.0 a semicolon. Each is a comment
+		// to the other, so it need not be valid.
+		rule := &exclude.Rule{Text: trimmed, Optional: trimmed[0] == '#' || trimmed[0] == ';'}
+		if err := e.add(paths, rule, readingsOf(line)); err != nil && !rule.Optional {
+			return fmt.Errorf("%s, line %d: %w", file, i+1, err)
+		}
+	}
+	return nil
+}
+
+// readingsOf takes a line both with and without outer spaces, a trailing comment and quotes.
+func readingsOf(line string) []string {
+	trimmed := strings.TrimSpace(line)
+	beforeComment, _, _ := strings.Cut(trimmed, " #")
+	plain := strings.TrimSpace(trailingComment.ReplaceAllString(trimmed, ""))
+	readings := []string{line, trimmed, strings.TrimSpace(beforeComment), plain}
+	if bare := strings.Trim(exclude.Bare(plain), `"' `); bare != "" && bare != exclude.Bare(plain) {
+		readings = append(readings, "- "+bare)
+	}
+	return slices.Compact(readings)
+}
+
+func (e *Exemptions) add(paths treePaths, rule *exclude.Rule, patterns []string) error {
+	e.rules = append(e.rules, rule)
+	for _, pattern := range patterns {
+		coversTree, err := paths.addTo(rule, pattern)
+		if err != nil {
+			return err
+		}
+		if coversTree {
+			e.whole = rule.Text
+		}
+	}
+	return nil
+}
+
+// treePaths are the paths by which a pattern may name the purged directory.
+type treePaths struct{ given, absolute, resolved string }
+
+// addTo adds a pattern as rsync reads it, and as a path that leads into the tree.
+func (t treePaths) addTo(rule *exclude.Rule, pattern string) (coversTree bool, _ error) {
+	bare := exclude.Bare(pattern)
+	top := t.given
+	if filepath.IsAbs(bare) {
+		top = t.absolute
+	}
+	// The tree's own path is compared as it stands, since it may contain wildcards or "..".
+	if strings.TrimSuffix(bare, "/") == top {
+		return true, nil
+	}
+	if below, inTree := strings.CutPrefix(bare, top+"/"); inTree {
+		if err := rule.Add("/" + below); err != nil || strings.HasPrefix(bare, "../") {
+			return false, err
+		}
+	}
+	if err := rule.Add(pattern); err != nil {
+		return false, err
+	}
+	if strings.Trim(bare, "/*") == "" || filepath.IsAbs(bare) != filepath.IsAbs(top) || top == "." {
+		return false, nil // it is no path: /*/ stands for the directories at the top
+	}
+	if covers, err := rule.AddPath(bare, top); covers || err != nil || !filepath.IsAbs(bare) {
+		return covers, err
+	}
+	if resolved := t.resolve(bare); resolved != bare || t.resolved != top {
+		return rule.AddPath(resolved, t.resolved)
+	}
+	return false, nil
+}
+
+// resolve follows the symbolic links by which a full path reaches the tree, as /scratch often is
+// one. It follows none within the tree, where users make them.
+func (t treePaths) resolve(pattern string) string {
+	dir := "/"
+	rest := pattern[1:]
+	for rest != "" && !strings.HasPrefix(dir+"/", t.resolved+"/") {
+		name, after, _ := strings.Cut(rest, "/")
+		next, err := filepath.EvalSymlinks(filepath.Join(dir, name))
+		if err != nil { // a wildcard, or no path of this host
+			break
+		}
+		dir, rest = next, after
+	}
+	return strings.TrimSuffix(dir, "/") + "/" + rest
 }

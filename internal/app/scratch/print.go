@@ -31,7 +31,8 @@ type Summary struct {
 	Applied bool      `json:"applied"`
 	Seconds float64   `json:"seconds"`
 
-	Owners []*OwnerTotals `json:"owners,omitempty"`
+	Owners   []*OwnerTotals `json:"owners,omitempty"`
+	Warnings []string       `json:"warnings,omitempty"`
 }
 
 func (s Summary) String() string {
@@ -95,7 +96,12 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 		case <-tick:
 			pr.progress("so far: " + summary().String())
 		case err := <-done:
-			return pr.end(summary(), err)
+			s := summary()
+			s.Warnings = p.warnings
+			for _, warning := range s.Warnings {
+				pr.progress("warning: " + warning)
+			}
+			return pr.end(s, err)
 		}
 	}
 }

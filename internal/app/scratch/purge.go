@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/internal/app/vfs"
-	"github.com/capstan-fs/capstan/internal/base/exclude"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -63,23 +62,27 @@ type Totals struct {
 type Purge struct {
 	Since   time.Time // a file is unused if none of its times is later
 	Apply   bool
-	Exclude exclude.List     // entries that stay, with all below them
+	Exclude Exemptions
 	Jobs    int              // requests in flight
 	OnFile  func(File) error // an error stops the purge
 	OnError func(error)      // the purge goes on
+
+	IncludeVolumes bool // purge read-only volumes too
 
 	session     *vfs.Session
 	stop        context.CancelCauseFunc
 	queue       chan *candidate
 	inFlight    chan struct{}
-	top         string // the path
+	top         string              // the path
+	volumes     map[wire.Ino]string // the read-only ones, by their directories
 	waiting     errgroup.Group
 	links       linkTimes
 	dirs, files atomic.Uint64
 	excluded    atomic.Uint64
 
-	mu     sync.Mutex
-	totals Totals
+	mu       sync.Mutex
+	totals   Totals
+	warnings []string // about one for each pattern and volume
 }
 
 // Totals may be called during Run.
@@ -106,6 +109,16 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", tree.Path, err)
 		}
+		if p.Exclude.whole != "" {
+			p.excluded.Add(1)
+			p.warn(fmt.Sprintf("kept all of %q: the pattern %q covers it", p.top, p.Exclude.whole))
+			return nil
+		}
+		if inVolume, err := p.findVolumes(ctx, c, ino); err != nil {
+			return fmt.Errorf("look for read-only volumes: %w", err)
+		} else if inVolume {
+			return nil
+		}
 		var workers sync.WaitGroup
 		for range p.Jobs {
 			workers.Go(func() {
@@ -119,6 +132,9 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 		workers.Wait()
 		if err := p.waiting.Wait(); err != nil {
 			return err
+		}
+		if ctx.Err() == nil {
+			p.warn(p.Exclude.rules.Warnings()...)
 		}
 		return context.Cause(ctx)
 	})
@@ -145,6 +161,12 @@ func (p *Purge) report(file *candidate, outcome Outcome) {
 	if err := p.OnFile(File{outcome, path, uint64(file.Unused.Ino), a.UID, a.Size, lastUse}); err != nil {
 		p.stop(err)
 	}
+}
+
+func (p *Purge) warn(warnings ...string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.warnings = append(p.warnings, warnings...)
 }
 
 func (p *Purge) fail(path string, err error) {

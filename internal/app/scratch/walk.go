@@ -79,7 +79,7 @@ func (p *Purge) list(ctx context.Context, c *vfs.Call, top wire.Ino) {
 
 // visit leaves FIFOs, sockets and devices alone: the kernel opens them without telling its mount.
 func (p *Purge) visit(ctx context.Context, dir *directory, entry treewalk.Entry) (below *directory, err error) {
-	if p.Exclude.Has(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path) {
+	if p.Exclude.rules.Has(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path) {
 		p.excluded.Add(1)
 		return nil, nil
 	}
@@ -94,6 +94,10 @@ func (p *Purge) visit(ctx context.Context, dir *directory, entry treewalk.Entry)
 			if err != nil || e.Attr.Mode&syscall.S_IFMT != syscall.S_IFDIR { // it was replaced since
 				c.Hold(e)
 				return err
+			}
+			if len(p.volumes) > 0 && p.keepsVolume(e.Ino, p.pathOf(dir, entry.Name)) {
+				c.Hold(e)
+				return nil
 			}
 			p.dirs.Add(1)
 			if err := c.May(e.Ino, perm.Read|vfs.Search); err != nil {

@@ -1,55 +1,135 @@
-// Package exclude matches the entries of a tree against patterns as in rsync and .gitignore.
+// Package exclude matches the entries of a tree against the patterns of rsync's --exclude.
+//
+// A pattern that is missed lets a command delete files. So a pattern also excludes what it did in
+// version 0.4.0 (former.go), and a List reports where that differs from rsync (glob.go).
 package exclude
 
 import (
+	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
-
-	"github.com/bmatcuk/doublestar/v4"
+	"sync/atomic"
 )
 
-// List is a set of patterns. The zero value excludes nothing.
-type List []pattern
+// filterRule matches the rules of rsync that do something else than exclude, or that need --filter.
+var filterRule = regexp.MustCompile(`^(!$|([+P.:]|[-+][,/!Csrpx]+|exclude|include|protect|hide|merge|dir-merge) )`)
 
-type pattern struct {
-	glob     string
-	byName   bool // else it matches the path from the root
-	onlyDirs bool
+// List is a set of rules. The zero value excludes nothing. Its methods may be called concurrently.
+type List []*Rule
+
+// Rule is what a user wrote. It excludes the entries that any of its patterns matches.
+type Rule struct {
+	Text     string
+	Optional bool // it need not match anything
+
+	globs  []glob
+	former []formerPattern
+
+	matched    atomic.Bool
+	formerOnly atomic.Pointer[string] // a path that rsync would not have excluded
 }
 
-// Parse refuses a pattern that could never match.
+// Parse makes a rule of each pattern.
 func Parse(patterns []string) (list List, _ error) {
 	for _, text := range patterns {
-		var p pattern
-		p.glob, p.onlyDirs = strings.CutSuffix(text, "/")
-		glob, anchored := strings.CutPrefix(p.glob, "/")
-		switch {
-		case glob == "" || !doublestar.ValidatePattern(glob):
-			return nil, fmt.Errorf("%q is no valid pattern to exclude", text)
-		case strings.HasPrefix(glob, "./") || strings.Contains(glob, "//"):
-			return nil, fmt.Errorf("the pattern %q matches nothing: write /NAME for an entry at the top", text)
-		case anchored:
-			p.glob = glob
-		case strings.Contains(glob, "/"):
-			p.glob = "**/" + glob
-		default:
-			p.byName = true
+		rule := &Rule{Text: text}
+		if err := rule.Add(text); err != nil {
+			return nil, err
 		}
-		list = append(list, p)
+		list = append(list, rule)
 	}
 	return list, nil
 }
 
-// Has reports whether an entry is excluded. path gives its path from the root, if a pattern needs that.
-func (l List) Has(name string, isDir bool, path func(name string) string) bool {
-	for _, p := range l {
-		text := name
-		if !p.byName {
-			text = path(name)
-		}
-		if (isDir || !p.onlyDirs) && doublestar.MatchUnvalidated(p.glob, text) {
-			return true
+// Bare returns a pattern without the mark of an exclude rule.
+func Bare(pattern string) string { return strings.TrimPrefix(pattern, "- ") }
+
+// Add adds a pattern. It refuses one that it does not understand, or that could never match.
+func (r *Rule) Add(pattern string) error {
+	g, err := compile(Bare(pattern))
+	if err := errors.Join(err, checkForm(pattern)); err != nil {
+		return fmt.Errorf("the pattern %q: %w", r.Text, err)
+	}
+	r.globs = append(r.globs, g)
+	if former, valid := parseFormer(pattern); valid {
+		r.former = append(r.former, former)
+	}
+	return nil
+}
+
+func checkForm(pattern string) error {
+	if filterRule.MatchString(pattern) {
+		return errors.New(`of rsync's rules only "- PATTERN" is understood; if this is a name, put "- " before it`)
+	}
+	for name := range strings.SplitSeq(strings.TrimPrefix(strings.TrimSuffix(Bare(pattern), "/"), "/"), "/") {
+		if name == "" || name == "." || name == ".." {
+			return errors.New(`an empty name, "." or ".." matches nothing: write /NAME for an entry at the top`)
 		}
 	}
-	return false
+	return nil
+}
+
+// AddPath adds a pattern for whole paths, in which the tree's root has the clean path top. It
+// reports whether the pattern matches that root or a directory above it.
+func (r *Rule) AddPath(pattern, top string) (coversTree bool, _ error) {
+	pattern = "/" + strings.TrimPrefix(pattern, "/")
+	g, err := compile(pattern)
+	if err != nil {
+		return false, fmt.Errorf("the pattern %q: %w", r.Text, err)
+	}
+	former, valid := parseFormer(pattern)
+	above := ""
+	for name := range strings.FieldsFuncSeq(top, func(c rune) bool { return c == '/' }) {
+		matches := g.matches(above+name, true) || valid && former.matches(name, above+name, true)
+		if matches && name != ".." {
+			return true, nil
+		}
+		above += name + "/"
+	}
+	g.prefix = above
+	r.globs = append(r.globs, g)
+	if valid {
+		former.prefix = above
+		r.former = append(r.former, former)
+	}
+	return false, nil
+}
+
+// Has reports whether an entry is excluded. pathOf gives its path from the root.
+func (l List) Has(name string, isDir bool, pathOf func(name string) string) (excluded bool) {
+	if len(l) == 0 {
+		return false
+	}
+	path := pathOf(name)
+	for _, r := range l {
+		if slices.ContainsFunc(r.globs, func(g glob) bool { return g.matches(path, isDir) }) {
+			r.matched.Store(true)
+			excluded = true
+		}
+	}
+	if excluded {
+		return true
+	}
+	for _, r := range l {
+		if slices.ContainsFunc(r.former, func(p formerPattern) bool { return p.matches(name, path, isDir) }) {
+			r.matched.Store(true)
+			r.formerOnly.CompareAndSwap(nil, new(path))
+			excluded = true
+		}
+	}
+	return excluded
+}
+
+// Warnings names the rules that have matched nothing so far, or more than they would in rsync.
+func (l List) Warnings() (warnings []string) {
+	for _, r := range l {
+		if path := r.formerOnly.Load(); path != nil {
+			warnings = append(warnings, fmt.Sprintf("the pattern %q excludes %q as in version 0.4.0, which rsync would not", r.Text, *path))
+		} else if !r.matched.Load() && !r.Optional {
+			warnings = append(warnings, fmt.Sprintf("the pattern %q matched nothing", r.Text))
+		}
+	}
+	return warnings
 }

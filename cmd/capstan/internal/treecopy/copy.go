@@ -47,6 +47,8 @@ type Copy struct {
 
 	// Failed has those paths after the run.
 	Failed PathSet
+	// Warnings are about the patterns of Exclude, after a run that has seen the whole tree.
+	Warnings []string
 
 	dirs, files, links, unchanged, removed, bytes   atomic.Uint64
 	ownersNotKept, linksNotKept, verified, failures atomic.Uint64
@@ -95,6 +97,9 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 		err = (&planner{verifier: verifier{run: r}}).planTree()
 	} else {
 		err = r.copyAndVerify()
+	}
+	if err == nil {
+		c.Warnings = r.exclusions.Warnings()
 	}
 	if n := c.failures.Load(); n > 0 && err == nil {
 		return fmt.Errorf("%w, with %d failures", ErrIncomplete, n)

@@ -1,0 +1,95 @@
+package scratch
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
+	"github.com/capstan-fs/capstan/internal/testkit/errtest"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+)
+
+func TestExemptionHoldsWhereverThePurgeBegins(t *testing.T) {
+	top := t.TempDir()
+	t.Chdir(top)
+	treetest.Must(t, os.MkdirAll("s/ann", 0o700), os.Symlink("s", "link"), os.Symlink("/", "s/root"))
+	const all, envs, nothing = "all", "envs", "nothing"
+	for _, c := range []struct{ line, tree, keeps string }{
+		{"@/s/*/envs", "@/s/ann", envs},
+		{"- @/s/*/envs/", "s/ann", envs},
+		{"s/*/envs", "s/ann", envs},
+		{"../x/envs", "../x", envs},
+		{"@/s/{ann,bob}/envs", "@/s/ann", envs},
+		{"@/link/*/envs", "@/s/ann", envs},
+		{"@/[a]/envs", "@/[a]", envs},
+		{"/*/", "@/s/ann", envs},
+		{"; see [1\r\ufeff \"envs\"\t# conda", "@/s/ann", envs},
+		{"@/s/ann", "@/s/ann/deep", all},
+		{"@/s/{ann,bob}", "@/s/ann", all},
+		{"@/s/a*/", "@/s/ann", all},
+		{"@/link/ann/***", "@/s/ann", all},
+		{"@/s/an", "@/s/ann", nothing},
+		{"@/s/bob/envs", "@/s/ann", nothing},
+		{"@/s/root", "@/s", nothing},
+		{"s", "@/s/ann", nothing},
+		{".*", "../x", nothing},
+	} {
+		treetest.Must(t, os.WriteFile("list", []byte(strings.ReplaceAll(c.line, "@", top)), 0o600))
+		e, err := Exclusions(strings.ReplaceAll(c.tree, "@", top), nil, []string{"list"})
+		treetest.Must(t, err)
+		got := nothing
+		if e.whole != "" || e.rules.Has("file", false, filepath.Clean) {
+			got = all
+		} else if e.rules.Has("envs", true, filepath.Clean) {
+			got = envs
+		}
+		if got != c.keeps {
+			t.Errorf("%q keeps %s of %s, want %s", c.line, got, c.tree, c.keeps)
+		}
+	}
+	treetest.Must(t, os.WriteFile("list", []byte("a\r\n+ b\r\n"), 0o600))
+	_, err := Exclusions("s", nil, []string{"list"})
+	errtest.Contains(t, err, "list, line 2")
+}
+
+func TestExemptionWithoutAMatchIsReported(t *testing.T) {
+	s := newScene(t, files{"tree/kept": "1", "tree/old": "2"})
+	s.cutOff()
+	var err error
+	s.purge.Exclude, err = Exclusions(s.clusterPath("tree"), []string{s.clusterPath("*/kept"), "typo"}, nil)
+	var out bytes.Buffer
+	treetest.Must(t, err, s.print(&Printer{Out: &out, JSON: true}, anyAge))
+	if !strings.Contains(out.String(), `"warnings":["the pattern \"typo\" matched nothing"]`) {
+		t.Errorf("the output is %s", &out)
+	}
+	clustertest.Expect(t, s.dir, files{"tree/kept": "1"})
+}
+
+func TestReadOnlyVolumeStaysUnlessItIsIncluded(t *testing.T) {
+	s := newScene(t, files{"tree/ro/sub/file": "1", "tree/rw/file": "2"})
+	volumes := volume.NewManager(s.env)
+	for _, name := range []string{"ro", "rw"} {
+		_, err := volumes.Adopt(t.Context(), name, s.clusterPath("tree/"+name), name == "ro")
+		treetest.Must(t, err)
+	}
+	treetest.Must(t, volumes.Close())
+	s.cutOff()
+	for _, path := range []string{"tree", "tree/ro", "tree/ro/sub"} {
+		tree, err := OnMount(s.dir + "/" + path)
+		treetest.Must(t, err, s.runOn(t.Context(), tree))
+	}
+	clustertest.Expect(t, s.dir, files{"tree/ro/sub/file": "1", "tree/rw/": ""})
+	if len(s.purge.warnings) != 3 {
+		t.Errorf("the warnings are %q, want one for each run", s.purge.warnings)
+	}
+
+	s.purge = Purge{Apply: true, Jobs: 1, IncludeVolumes: true}
+	s.cutOff()
+	s.mustRun()
+	s.expectOutcomes(outcomes{"tree/ro/sub/file": Deleted})
+	treetest.Must(t, volumes.Remove(t.Context(), "ro"), volumes.Remove(t.Context(), "rw"), volumes.Close())
+}
