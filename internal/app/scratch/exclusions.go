@@ -21,6 +21,8 @@ var trailingComment = regexp.MustCompile(`\s#.*`)
 type Exemptions struct {
 	rules exclude.List
 	whole string // a pattern that covers the whole tree
+
+	emptyFiles []string // as a failed export leaves them
 }
 
 // Exclusions reads patterns from the command line, and from files with one on each line.
@@ -53,6 +55,9 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
 		return fmt.Errorf("%s is not text in UTF-8: save it as that", file)
+	}
+	if len(bytes.TrimSpace(text)) == 0 {
+		e.emptyFiles = append(e.emptyFiles, file)
 	}
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
 	for i, line := range strings.Split(lines, "\n") {

@@ -60,10 +60,10 @@ func TestExemptionWithoutAMatchIsReported(t *testing.T) {
 	s := newScene(t, files{"tree/kept": "1", "tree/old": "2"})
 	s.cutOff()
 	var err error
-	s.purge.Exclude, err = Exclusions(s.clusterPath("tree"), []string{s.clusterPath("*/kept"), "typo"}, nil)
+	s.purge.Exclude, err = Exclusions(s.clusterPath("tree"), []string{s.clusterPath("*/kept"), "typo"}, []string{os.DevNull})
 	var out bytes.Buffer
 	treetest.Must(t, err, s.print(&Printer{Out: &out, JSON: true}, anyAge))
-	if !strings.Contains(out.String(), `"warnings":["the pattern \"typo\" matched nothing"]`) {
+	if !strings.Contains(out.String(), `"warnings":["the list /dev/null is empty, and exempts nothing","the pattern \"typo\" matched nothing"]`) {
 		t.Errorf("the output is %s", &out)
 	}
 	clustertest.Expect(t, s.dir, files{"tree/kept": "1"})

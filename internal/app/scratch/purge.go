@@ -103,6 +103,9 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 	defer p.stop(nil)
 	p.session, p.queue, p.inFlight = s, make(chan *candidate, p.Jobs), make(chan struct{}, p.Jobs)
 	p.top = tree.Path
+	for _, file := range p.Exclude.emptyFiles {
+		p.warn(fmt.Sprintf("the list %s is empty, and exempts nothing", file))
+	}
 	p.waiting.SetLimit(maxWaiting)
 	return s.Do("purge", func(c *vfs.Call) error {
 		ino, err := tree.find(c)
