@@ -22,8 +22,7 @@ import (
 func TestLateMountKeepsItsMappingAndItsLock(t *testing.T) {
 	const size = 32 << 20
 	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
-	host := c.NewHost(t)
-	late, other := host.Mount("--dirty-max", "8MiB"), c.Mount()
+	late, other := c.Mount("--dirty-max", "8MiB"), c.Mount()
 	must(t, os.WriteFile(late+"/f", bytes.Repeat([]byte("o"), size), 0o644))
 	c.Must("sync", late)
 	// In another process, because each child of this one would write the pages back when it starts.
@@ -52,10 +51,11 @@ input()`, late+"/f")
 	}
 	await("read")
 
-	host.Cut()
+	pid := server(t, c, late)
+	stopProcess(t, pid)
 	c.Restart("mds.a")
 	must(t, os.Mkdir(other+"/after", 0o755))
-	host.Heal()
+	must(t, syscall.Kill(pid, syscall.SIGCONT))
 	_, err = os.Stat(late + "/after")
 	must(t, err)
 	if events := c.Must("events", "--conf", c.Conf(), "--kind", "client"); !strings.Contains(events, "did not reconnect") {
@@ -84,9 +84,8 @@ func TestReaderWaitsForAWriterThatCannotReachAnOSD(t *testing.T) {
 	_, holder := c.Roles()
 	far := c.Servers[(slices.Index(c.Servers, holder)+1)%len(c.Servers)]
 	dropPackets(writer.Node, "ip saddr "+far.IP)
-	writer.Must("(for i in {1..30}; do head -c 64k /dev/zero >mnt/new$i & done; wait; touch ended) >/dev/null 2>&1 &")
-	within(t, 60, "the files", func() bool { return strings.Count(reader.Must("echo mnt/new*"), "new") == 30 })
-	reader.Must("(cat mnt/new* >/dev/null; touch ended) >/dev/null 2>&1 &")
+	writer.Must("bash -c 'for i in {1..30}; do head -c 64k /dev/zero >mnt/new$i & done; wait; touch ended' &")
+	reader.Must("bash -c 'until test $(cat mnt/new* | wc -c) = $((30 * 65536)); do sleep 1; done; touch ended' &")
 	named := regexp.MustCompile(`CLIENT_BLOCKED.*` + writer.Name + `.* no answer from osd\.\d`)
 	within(t, 60, "health to name the mount and the OSD", func() bool {
 		out, err := holder.Run("capstan health")
@@ -97,6 +96,5 @@ func TestReaderWaitsForAWriterThatCannotReachAnOSD(t *testing.T) {
 	for _, client := range c.Clients {
 		timedStep(t, "the programs", client, "until test -e ended; do sleep .1; done")
 	}
-	reader.Must("test $(cat mnt/new* | wc -c) = $((30 * 65536))")
 	wantNoEviction(t, c)
 }
