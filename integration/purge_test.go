@@ -136,6 +136,8 @@ func TestPurgeCommand(t *testing.T) {
 	fsys := connectLibrary(t, capstanfs.Options{Conf: c.Conf()})
 	shellIn(t, mnt, "", "mkdir s/job; touch s/job/1 s/job/2 s/job/3")
 	c.Unmount(mnt)
+	// The dry run waits until no file is busy. Busy files would be tried again side by side.
+	runPurge(t, c, &scratch.Purge{Since: time.Now(), Jobs: 1}, "s")
 	moved := sync.OnceValue(func() error { return fsys.Rename("s/job", "saved") })
 	runPurge(t, c, &scratch.Purge{Since: time.Now(), Apply: true, Jobs: 1, OnFile: func(scratch.File) error { return moved() }}, "s")
 	if left, err := fsys.ReadDir("saved"); len(left) != 2 {
