@@ -69,7 +69,9 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 	switch m := ev.Msg.(type) {
 	case *wire.Renew:
 		r.sessions.Renew(s, m)
-		r.losses.Reported(s.Mount(), m.Losses)
+		if m.Losses != nil {
+			r.losses.Reported(s.Mount(), m.Losses.List)
+		}
 	case *wire.SessionClose:
 		r.sessions.Close(s, ev.Tid)
 	case *wire.CapUpdate:

@@ -149,13 +149,19 @@ type Renew struct {
 
 	Reclaimed bool     `wire:"optional,5"` // the client has nothing left to reclaim
 	WaitsFor  *OSDWait `wire:"optional,5"`
-	Losses    []Loss   `wire:"optional,5"` // those that no acknowledged renewal has carried
+	Losses    *Losses  `wire:"optional,5"` // those that no acknowledged renewal has carried
 }
 
 // OSDWait describes a client's oldest object operation, if that is overdue.
 type OSDWait struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	OSD      OSDID    // NoOSD: its PG has no primary
+}
+
+// Losses is a list behind a pointer, so that Renew stays comparable.
+type Losses struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	List     []Loss
 }
 
 // MaxLosses limits those of one renewal.

@@ -47,7 +47,7 @@ func (s *Session) Renew() {
 		m.WaitsFor = s.set.Status.WaitsFor()
 	}
 	if losses, next := s.unreported(); len(losses) > 0 {
-		m.Losses = losses
+		m.Losses = &wire.Losses{List: losses}
 		s.losses.sent = next
 		s.losses.renewal = m.Seq
 	}
