@@ -80,7 +80,7 @@ func (c *Cluster) AddServer(o Options) {
 	}
 	if c.join == "" {
 		said := s.Must("capstan init --advertise " + s.IP + dirFlag + flags)
-		c.join = "capstan join " + regexp.MustCompile(`capstan1-\S+`).FindString(said) + dirFlag
+		c.join = joinCommand(said)
 	} else {
 		s.Must(c.join + flags)
 	}
@@ -89,6 +89,11 @@ func (c *Cluster) AddServer(o Options) {
 	if len(c.Servers) == 1 && o.Founding != "" {
 		Await(c.t, 200*time.Millisecond, func() error { return Shell(s.Node, o.Founding) })
 	}
+}
+
+// joinCommand uses the token in a command's output.
+func joinCommand(output string) string {
+	return "capstan join " + regexp.MustCompile(`capstan1-\S+`).FindString(output) + dirFlag
 }
 
 // AddClient joins a host and mounts with program, which is "capstan" or the path of a release.

@@ -116,5 +116,6 @@ var Conversion = Fault{"conversion", func(c Injector) (string, func()) {
 		cl.finish(convert)
 		cl.AwaitHealthy()
 		cl.Admin.Must("capstan encryption status")
+		cl.join = joinCommand(cl.Admin.Must("capstan auth token")) // the CA is a new one
 	}
 }}
