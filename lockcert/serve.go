@@ -13,7 +13,9 @@ import (
 // at a signal, or when the coordinator has gone silent.
 func serveAgent(version int) error {
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	// SIGPIPE must not end the agent: a write to a dead worker raises it too.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	enc := gob.NewEncoder(lineWriter{os.Stdout, fromAgent})
 	if err := enc.Encode(greeting{version}); err != nil {
 		return err
@@ -23,7 +25,8 @@ func serveAgent(version int) error {
 	go func() {
 		for ans := range answers {
 			if enc.Encode(ans) != nil {
-				return // the coordinator has gone, which ends the input too
+				signals <- syscall.SIGHUP // the coordinator has gone
+				return
 			}
 		}
 	}()
