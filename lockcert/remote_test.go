@@ -225,7 +225,7 @@ func TestLostWorkerIsNoVerdict(t *testing.T) {
 			cfg.Launch = fmt.Sprintf(`env TEST_PIDS="$([ {host} = other ] || echo %s)" %s {host}`, pids, cfg.Launch)
 			cfg.Only, cfg.Disturb = []string{"flock/failover"}, fmt.Sprintf("kill -%s $(sed -n %dp %s)", c.signal, c.process, pids)
 			cfg.Enough = func(*Report) bool { return true } // the pid is good for one signal only
-			if c.name == "worker killed" { // as if the agent had already written to its pipe
+			if c.name == "worker killed" {                  // as if the agent had already written to its pipe
 				cfg.Disturb = fmt.Sprintf("kill -PIPE $(sed -n 1p %s); sleep 0.2; %s", pids, cfg.Disturb)
 			}
 			if c.signal == "STOP" {
