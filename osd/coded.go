@@ -24,7 +24,7 @@ type shardFetch struct {
 
 func (p *pg) newCoder() *coder.Coder {
 	return coder.New(&p.o.env, coder.Deps{Set: p.set, Log: p.log, Objects: p.objects, Disk: p.disk, Shared: p.o.coders,
-		Busy: p.busy, Held: p.holds.Held, Repair: p.repairs.Repair, NextVersion: p.nextVersion,
+		Busy: p.busy, Held: p.held, Repair: p.repairs.Repair, NextVersion: p.nextVersion,
 		Quiet: func(name string) bool {
 			_, head := wire.ParseLayer(name)
 			return p.queues[name] == nil && p.queues[head] == nil

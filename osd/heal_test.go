@@ -148,3 +148,50 @@ func TestAnObjectIsPutTogetherFromDamagedCopies(t *testing.T) {
 		t.Errorf("osd.1 has %d bytes, %v, %q", n, err, w.stored(1, "o"))
 	}
 }
+
+// A primary that is alone cannot commit. It must still take a learner's good copy, before it spreads
+// its damaged one and a write makes the good one outdated.
+func TestUncommittedObjectIsRepairedBeforeItIsCopied(t *testing.T) {
+	w := newTrio(t)
+	w.frozen[1] = true
+	w.send(testPG, 1, "o", wire.ObjOp{Kind: wire.ObjWrite, Data: []byte("hello")})
+	w.run(1)
+	w.stores[0].Damage(testPG, "o")
+	w.frozen[1] = false
+	m := testMap(2, 2, 0, 0, 1, 2)
+	m.Pools[1] = clustermap.Pool{ID: 1, Size: 3, MinSize: 2, PGNum: 1}
+	c := m.PGs[testPG]
+	c.Learners = c.InSync[1:]
+	c.InSync = c.InSync[:1]
+	m.PGs[testPG] = c
+	w.osds[0].pgs[testPG].log.Uncommitted()[0].DropMuts() // as after a restart
+	for _, o := range w.osds {
+		o.Step(&Event{Kind: EvMap, Now: w.now, Map: m})
+	}
+	w.run(100)
+	w.all("o", "hello")
+}
+
+// Only a copy of the same version can repair an object, so a write to its sound blocks waits too.
+func TestWriteDoesNotOutdateTheLastGoodCopy(t *testing.T) {
+	const block = 4096
+	w := newTrio(t)
+	w.put("o", strings.Repeat("a", 2*block))
+	w.stores[0].DamageAt(testPG, "o", 0, block)
+	w.lose = func(_ wire.OSDID, m wire.Message) bool {
+		_, isCopy := m.(*wire.ObjFetched)
+		return isCopy
+	}
+	w.osds[0].pgs[testPG].repairs.Repair("o")
+	tid := w.send(testPG, 1, "o", wire.ObjOp{Kind: wire.ObjWrite, Off: block, Data: []byte("b")})
+	w.run(2)
+	if _, done := w.replies[tid]; done {
+		t.Fatal("the object was written during its repair")
+	}
+	w.lose = nil
+	w.run(30)
+	if r, done := w.replies[tid]; !done || r.Msg.Errno != 0 {
+		t.Errorf("the write after the repair: %+v", r.Msg)
+	}
+	w.all("o", w.at(1, "o"))
+}

@@ -144,7 +144,7 @@ func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
 	growth := uint64(0)
 	for _, c := range w.changes {
 		growth += object.Growth(c.Muts)
-		if p.holds.Held(c.Name) {
+		if p.held(c.Name) {
 			q.why = whyDisk
 			return nil, false
 		}

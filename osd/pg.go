@@ -86,7 +86,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.sender = replication.NewPrimary(e, set, log)
 	p.peering = reconcile.NewPrimary(e, set, log, objects)
 	p.source = recovery.NewSource(e, recovery.SourceDeps{Set: set, Log: log, Objects: objects, Disk: p.disk,
-		Repair:    func(name string) bool { return !p.busy(name) && p.repairs.Repair(name) },
+		Repair:    p.repairs.Repair,
 		Restarted: p.sender.Restarted})
 
 	ack := func() { p.receiver.Ack() }

@@ -15,7 +15,8 @@ import (
 // write runs a mutating operation on the newest state and logs its result (§4.3). It returns false
 // if the operation must wait, because it builds on damaged data or its object is being copied.
 func (p *pg) write(q *op) bool {
-	if p.awaitsRepair(q) {
+	if p.awaitsRepair(q) || p.repairs.DelaysWrites(q.msg.Object) {
+		q.why = whyHeal
 		return false
 	}
 	if p.holds.Held(q.msg.Object) {
@@ -34,6 +35,9 @@ func (p *pg) write(q *op) bool {
 	p.logWrite(q, &x)
 	return true
 }
+
+// held reports whether changes to an object must wait, for a copy or for a repair.
+func (p *pg) held(name string) bool { return p.holds.Held(name) || p.repairs.DelaysWrites(name) }
 
 // execWrite computes an operation's result and its steps, and changes nothing. The view is nil unless
 // the object has coded blocks. It reports false if shards must be fetched first.

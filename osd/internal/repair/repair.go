@@ -3,9 +3,9 @@
 //	the primary's copy:  primary ── ObjFetch ──▶ any OSD ── ObjFetched ──▶ primary
 //	a member's copy:     member ── ObjBad ──▶ primary ── ObjMend ──▶ member
 //
-// Only committed objects are repaired, because all members have the same version of those.
-// Operations on an object wait while the primary repairs it. If no OSD has a good copy, the object
-// is unfound: reads and partial writes fail with EIO until a later attempt succeeds.
+// Only a copy of the same version can repair an object, so operations on it wait while the primary
+// repairs it. If no OSD has a good copy of a committed version, the object is unfound: reads and
+// partial writes fail with EIO until a later attempt succeeds.
 package repair
 
 import (
@@ -58,6 +58,7 @@ type Repairer struct {
 	// On the primary.
 	repairs   map[string]*attempt
 	unfound   map[string]int64 // when the last attempt failed
+	postponed map[string]bool  // nobody had its uncommitted version; members may still receive it
 	undecided map[string]bool  // the last scrub found no majority
 	repaired  uint64
 
@@ -71,12 +72,14 @@ type attempt struct {
 	askedAt  int64
 	lacks    wire.Pieces // none: the whole object
 	scans    int         // reads of the local copy that are in progress
+	// uncommitted says that the object's version was so at the start.
+	uncommitted bool
 }
 
 // New returns the repairer of a PG.
 func New(e *env.Env, d Deps) *Repairer {
 	r := &Repairer{Deps: d, env: e, repairs: map[string]*attempt{}, unfound: map[string]int64{},
-		undecided: map[string]bool{}, reported: map[string]int64{}}
+		postponed: map[string]bool{}, undecided: map[string]bool{}, reported: map[string]int64{}}
 	r.mendOutdated, r.copyFits = r.mayBeWrittenSince, isGoodCopy
 	return r
 }
@@ -89,28 +92,33 @@ func isGoodCopy(bad bool, c *wire.ObjCopy, local object.Stat) bool {
 // NewInterval is called after the set has adopted one.
 func (r *Repairer) NewInterval() {
 	for name := range r.unfound { // a new member may have it
-		r.unfound[name] = 0
+		r.unfound[name] = r.env.Now - retryUnfoundNs
 	}
 	if r.Set.Primary != r.env.ID {
 		clear(r.unfound)
 		clear(r.undecided)
 	}
 	clear(r.repairs)
+	clear(r.postponed)
 	clear(r.reported)
 }
 
 // Repair asks the next OSD for a good copy of the primary's object. It returns false if the object
-// is unfound.
+// is unfound, or if no further attempt is useful before it has committed.
 func (r *Repairer) Repair(name string) bool {
 	e := r.env
 	if at, ok := r.unfound[name]; ok && e.Now-at < retryUnfoundNs {
 		return false
 	}
+	if r.postponed[name] && r.Busy(name) {
+		return false
+	}
+	delete(r.postponed, name)
 	a := r.repairs[name]
 	if a != nil {
 		return a.scans > 0 || e.Now-a.askedAt < 4*e.ResendNs || r.ask(name, a)
 	}
-	a = &attempt{}
+	a = &attempt{uncommitted: r.Busy(name)}
 	r.repairs[name] = a
 	e.Stats.Damaged++
 	r.scan(name, a, func(lacks wire.Pieces) {
@@ -145,6 +153,11 @@ func (r *Repairer) ask(name string, a *attempt) bool {
 			return true
 		}
 	}
+	if a.askedAll && a.uncommitted {
+		delete(r.repairs, name)
+		r.postponed[name] = true
+		return r.Repair(name)
+	}
 	if a.askedAll {
 		r.GiveUp(name)
 		return false
@@ -173,6 +186,7 @@ func (r *Repairer) GiveUp(name string) {
 // Replaced forgets the damage of an object that was removed or written whole.
 func (r *Repairer) Replaced(name string) {
 	delete(r.unfound, name)
+	delete(r.postponed, name)
 	delete(r.undecided, name)
 }
 
@@ -198,6 +212,10 @@ func (r *Repairer) ClearUndecided() { clear(r.undecided) }
 // Repairing reports whether the primary's copy of an object is being repaired.
 func (r *Repairer) Repairing(name string) bool { return r.repairs[name] != nil }
 
+// DelaysWrites reports whether a write now could outdate the copy that would repair an object.
+// The repeated searches for an unfound one delay nothing.
+func (r *Repairer) DelaysWrites(name string) bool { return r.Repairing(name) && !r.Unfound(name) }
+
 // Asked returns the peer that owes a copy of an object.
 func (r *Repairer) Asked(name string) (wire.OSDID, bool) {
 	if a := r.repairs[name]; a != nil && len(a.asked) > 0 {
@@ -219,10 +237,10 @@ func (r *Repairer) Broken() (int, []string) {
 
 // Tick asks another OSD where one does not answer, and tries unfound objects again.
 func (r *Repairer) Tick() {
-	if len(r.repairs)+len(r.unfound) == 0 {
+	if len(r.repairs)+len(r.unfound)+len(r.postponed) == 0 {
 		return
 	}
-	names := slices.Collect(maps.Keys(r.repairs))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(r.repairs)), maps.Keys(r.postponed))
 	for name, at := range r.unfound {
 		if !r.Repairing(name) && r.env.Now-at >= retryUnfoundNs && !r.Busy(name) {
 			names = append(names, name)
@@ -255,7 +273,7 @@ func (r *Repairer) OnFetched(m *wire.ObjFetched, data []byte) {
 	}
 	c.Data = data
 	switch st, ok := r.Objects.Stat(c.Name); {
-	case !ok || r.Busy(c.Name):
+	case !ok || r.Busy(c.Name) && !a.uncommitted:
 		delete(r.repairs, c.Name) // removed or being written; waiting operations start over
 	case m.Patch:
 		if r.patch(c) {
