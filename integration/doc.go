@@ -6,6 +6,6 @@
 //	posix/     what POSIX promises of one directory
 //	*_test.go  the above on Capstan, crashes, real programs, bad input
 //
-// .ci/tests.txt says when each test runs. CAPSTAN_REAL=1 (`make real`) selects the long forms. CAPSTAN_TEST_RANKS=3
+// `make integration` runs them all. CAPSTAN_REAL=1 (`make real`) selects the long forms. CAPSTAN_TEST_RANKS=3
 // (`make moved`) hands the directories of any test around among three ranks while it runs.
 package integration

@@ -48,7 +48,11 @@ func TestPackagesRunACluster(t *testing.T) {
 		prefix := leash.Dir(t, "capstan-prefix")
 		leash.Hold(t, 10*time.Minute, nil)
 		mustExec(t, "make", "-C", "..", "install", "PREFIX="+prefix, "SBINDIR="+prefix+"/sbin")
-		runInstallation(t, "", prefix)
+		t.Run("runs", func(t *testing.T) { runInstallation(t, "", prefix) })
+		mustExec(t, "make", "-C", "..", "uninstall", "PREFIX="+prefix, "SBINDIR="+prefix+"/sbin")
+		if left := mustExec(t, "find", prefix, "!", "-type", "d"); left != "" {
+			t.Errorf("make uninstall leaves:\n%s", left)
+		}
 	})
 }
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TimeoutMark precedes the name of a test whose first failure is a time-out. The test runner may
-// repeat such a test, and no other.
+// TimeoutMark precedes the name of a test whose first failure is a time-out. The test runner then
+// says whether the test was stuck or slow.
 const TimeoutMark = "leash: timed out: "
 
 // Timeoutf ends a test because something took too long, which a busy machine can cause.

@@ -1,4 +1,4 @@
-// Command testrun runs rows of the test table, each in its own processes, several at a time.
+// Command testrun runs tests, each in its own processes, several at a time.
 // It is started in the root of the repository, after make has built the binaries.
 //
 // Cluster tests spend much of their time waiting for leases and elections, so they should overlap.
@@ -12,44 +12,47 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"time"
-
-	"github.com/capstan-fs/capstan/integration/internal/testplan"
 )
+
+const suiteNames = "unit, race, fuzz, mount, real, moved, coded, snapped and raced"
 
 const usage = `usage: testrun [flags] WHAT...
 
-  quick     the rows of make test
-  ci        the rows that CI runs for this tree
-  all       every row
-  SUITE...  the rows of these suites: %v
-  record    run nothing; update the table from the source and the times of past runs
+  quick     the tests of make test
+  rest      the other tests of the gate
+  soak      the search for new faults
+  SUITE...  some of ` + suiteNames + `
 
 `
 
 type options struct {
-	run      string
-	jobs     int
-	seed     uint64
-	deadline time.Duration
-	list     bool
-	rerun    bool
-	verbose  bool
+	run         string
+	only, start string
+	jobs        uint
+	minutes     uint
+	stress      uint
+	seed        uint64
+	list        bool
+	verbose     bool
 }
 
 func main() {
 	superviseIfAsked()
 	var o options
-	flag.StringVar(&o.run, "run", "", "only rows whose name matches; in cluster suites, TESTS or TESTS/SUBTESTS")
-	flag.IntVar(&o.jobs, "jobs", 0, "rows that run at the same time (default: as many as keep the cores busy)")
-	flag.Uint64Var(&o.seed, "seed", 0, "first seed of the random tests (default for ci and all: from the tree's hash)")
-	flag.DurationVar(&o.deadline, "deadline", 0, "start no rotating row that would end later than this from now")
-	flag.BoolVar(&o.list, "list", false, "print the rows instead of running them")
-	flag.BoolVar(&o.rerun, "rerun-timeouts", false, "repeat a test once, alone, if it timed out while it was working")
+	flag.StringVar(&o.run, "run", "", "only jobs whose name matches: TESTS, TESTS/SUBTESTS, PACKAGES or 'PACKAGES TESTS'")
+	flag.StringVar(&o.only, "only", "", "only these entries of the soak")
+	flag.StringVar(&o.start, "start", "", "the entry with which the soak begins")
+	flag.UintVar(&o.minutes, "minutes", 0, "the soak starts jobs for so long (default: for one round)")
+	flag.UintVar(&o.jobs, "jobs", 0, "jobs that run at the same time (default: as many as keep the cores busy)")
+	flag.UintVar(&o.stress, "stress", 0, "run each job so many times, beside a load")
+	flag.Uint64Var(&o.seed, "seed", 0, "first seed of the random tests (default: fixed seeds, but new ones in the soak)")
+	flag.BoolVar(&o.list, "list", false, "print the jobs instead of running them")
 	flag.BoolVar(&o.verbose, "v", false, "show the output of passing tests too")
 	flag.Parse()
-	if flag.NArg() == 0 || o.jobs < 0 {
-		fmt.Fprintf(os.Stderr, usage, testplan.Suites)
+	if flag.NArg() == 0 {
+		fmt.Fprint(os.Stderr, usage)
 		flag.PrintDefaults()
 		os.Exit(2)
 	}
@@ -60,40 +63,51 @@ func main() {
 }
 
 func (o options) main(what []string) error {
-	if what[0] == "record" {
-		return record()
-	}
-	s, err := o.selectRows(what)
-	if err != nil {
+	s, err := o.selectJobs(what)
+	switch {
+	case err != nil:
 		return err
-	}
-	if len(s.plan.Required) == 0 {
+	case len(s.jobs) == 0:
 		return fmt.Errorf("no test of %v matches %q", what, o.run)
-	}
-	if o.list {
-		fmt.Print(append(s.plan.Required, s.plan.Optional...).Format())
+	case o.list:
+		for _, j := range s.jobs {
+			fmt.Println(j)
+		}
 		return nil
+	case slices.ContainsFunc(s.jobs, func(j job) bool { return j.suite.cluster() }):
+		if err := tryMount(); err != nil {
+			return fmt.Errorf("the tests cannot mount: %w", err)
+		}
 	}
+	return o.execute(s)
+}
+
+func (o options) execute(s selection) error {
 	root, err := os.Getwd()
 	if err != nil {
 		return err
 	}
 	r := runner{
-		commands: commands{root: root, table: s.table, seed: s.seed, subtests: s.subtests},
-		capacity: newCapacity(o.jobs, runtime.NumCPU()),
+		commands: commands{root: root, seed: o.seed, within: s.within},
+		capacity: newCapacity(int(o.jobs), runtime.NumCPU()),
 		out:      os.Stdout,
-		rerun:    o.rerun,
 		verbose:  o.verbose,
 		sample:   2 * time.Second,
 	}
-	if s.wholeRows {
-		r.measured = logTime
+	if os.Getenv("CI") == "true" {
+		r.skips = s.skips
 	}
-	if o.deadline != 0 {
-		r.deadline = time.Now().Add(o.deadline)
+	var results []result
+	switch {
+	case s.searches != nil:
+		results = r.soak(s.searches, time.Duration(o.minutes)*time.Minute)
+	case o.stress > 0:
+		results, err = r.stress(s.jobs, int(o.stress))
+	default:
+		results, _ = r.run(s.jobs)
 	}
-	if failed := r.runAll(s.plan); failed > 0 {
+	if r.summarize(results) > 0 {
 		return errors.New("tests failed")
 	}
-	return nil
+	return err
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -13,7 +14,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/integration/internal/testplan"
 	"github.com/capstan-fs/capstan/integration/leash"
 )
 
@@ -22,74 +22,29 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// samplePeriod is short, so that a case need not last long to be judged.
-const samplePeriod = 100 * time.Millisecond
-
-// judged is long enough for a verdict on idleness, even if the runner is starved for a while.
-const judged = 6 * idleSamples * samplePeriod
-
-// work keeps a core busy until the process ends.
-func work() {
-	go func() {
-		for n := uint64(1); n != 0; {
-			n++
-		}
-	}()
-	time.Sleep(judged)
-}
-
-func timeOut(t *testing.T) {
-	work()
-	leash.Timeoutf(t, "too slow")
-}
-
 func wrong(t *testing.T) { t.Error("wrong result") }
 func lack(t *testing.T)  { harness.Need(t, "no-such-program") }
 
-func inTurn(steps ...func(*testing.T)) func(*testing.T) {
-	return func(t *testing.T) {
-		for _, step := range steps {
-			step(t)
-		}
-	}
+func skipPart(t *testing.T) {
+	t.Run("part", func(t *testing.T) { t.Skip("not here") })
 }
 
-func subtest(name string, body func(*testing.T)) func(*testing.T) {
-	return func(t *testing.T) { t.Run(name, body) }
-}
-
-func hold(t *testing.T)     { leash.Hold(t, 0, nil) }
-func shareDir(t *testing.T) { leash.Dir(t, "capstan-shared") }
-
-// Each case misbehaves on the first attempt only, so a rerun always hides it.
+// Each case misbehaves on the first attempt only, so a repetition would hide it.
 var cases = map[string]struct {
 	body   func(*testing.T)
 	ci     string
+	skips  []string
 	passes bool
 	prints string
 }{
-	"wrong":   {body: wrong, prints: "first messages of TestSubject:\n    main_test.go"},
-	"repeat":  {body: wrong, prints: "repeat with: make tests SUITE=mount RUN='^TestSubject$$' SEED=7\n"},
-	"timeout": {body: timeOut, passes: true, prints: "after a time-out: mount TestSubject; goroutine dumps are in /"},
-	"deadlock": {prints: "while its processes were idle", body: func(t *testing.T) {
-		time.Sleep(judged)
-		leash.Timeoutf(t, "no answer")
-	}},
-	"deadline": {passes: true, prints: "repeated", body: func(t *testing.T) {
-		work()
-		leash.Hold(t, time.Millisecond, nil)
-		for !t.Failed() {
-			time.Sleep(time.Millisecond)
-		}
-	}},
-	"timeout in subtest":      {body: subtest("a", timeOut), passes: true},
-	"timeout ends a cluster":  {body: inTurn(shareDir, subtest("a", timeOut), subtest("b", wrong)), passes: true},
-	"wrong then timeout":      {body: inTurn(wrong, timeOut)},
-	"wrong above timeout":     {body: inTurn(hold, wrong, subtest("a", timeOut))},
-	"wrong beside timeout":    {body: inTurn(subtest("a", timeOut), subtest("ab", wrong))},
-	"panic after timeout":     {body: inTurn(subtest("a", timeOut), func(*testing.T) { panic("bug") })},
+	"wrong":                   {body: wrong, prints: "first messages of TestSubject:\n    main_test.go"},
+	"repeat":                  {body: wrong, prints: "repeat with: make tests SUITE=mount RUN='^TestSubject$$' SEED=7\n"},
+	"seed":                    {body: func(t *testing.T) { t.Error("seed", os.Getenv("CAPSTAN_SEED")) }, prints: "seed 7"},
+	"timeout":                 {body: func(t *testing.T) { leash.Timeoutf(t, "too slow") }, prints: "goroutine dumps are in /"},
 	"missing program in CI":   {body: lack, ci: "true"},
 	"missing program at home": {body: lack, passes: true, prints: "skipped TestSubject: needs no-such-program: apt-get install"},
+	"expected skip":           {body: skipPart, skips: []string{"TestSubject/*"}, passes: true},
+	"unexpected skip":         {body: skipPart, skips: []string{"TestSubject"}, prints: "skips.txt: TestSubject/part"},
 }
 
 func TestSubject(t *testing.T) {
@@ -110,7 +65,7 @@ func fakeRoot(t *testing.T) string {
 	root := t.TempDir()
 	self, err := os.Executable()
 	err = errors.Join(err, os.Mkdir(filepath.Join(root, "bin"), 0o755))
-	err = errors.Join(err, os.Mkdir(filepath.Join(root, testplan.ClusterDir), 0o755))
+	err = errors.Join(err, os.Mkdir(filepath.Join(root, clusterDir), 0o755))
 	err = errors.Join(err, os.Symlink(self, filepath.Join(root, clusterBinary)))
 	if err != nil {
 		t.Fatal(err)
@@ -118,25 +73,57 @@ func fakeRoot(t *testing.T) string {
 	return root
 }
 
-func TestOnlyTimeoutsOfWorkingTestsAreRepeated(t *testing.T) {
-	subject := testplan.NewRow(testplan.Key{Suite: testplan.Mount, Name: "TestSubject"})
+func subjectRunner(t *testing.T, name string, out io.Writer) runner {
+	t.Setenv("TESTRUN_CASE", name)
+	t.Setenv("CI", cases[name].ci)
+	t.Setenv(leash.DumpsEnv, t.TempDir())
+	return runner{commands: commands{root: fakeRoot(t), seed: 7}, capacity: newCapacity(1, 1),
+		out: out, sample: time.Second, skips: cases[name].skips}
+}
+
+func TestVerdicts(t *testing.T) {
 	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
-			t.Setenv("TESTRUN_CASE", name)
-			t.Setenv("CI", tc.ci)
-			t.Setenv(leash.DumpsEnv, t.TempDir())
 			var out strings.Builder
-			r := runner{commands: commands{root: fakeRoot(t), seed: 7}, capacity: newCapacity(1, 1),
-				out: &out, sample: samplePeriod, rerun: true}
-			failed := r.runAll(testplan.Plan{Required: testplan.Table{subject}})
-			if (failed == 0) != tc.passes || !strings.Contains(out.String(), tc.prints) {
+			r := subjectRunner(t, name, &out)
+			results, _ := r.run(mount.jobs("TestSubject"))
+			if failed := r.summarize(results); (failed == 0) != tc.passes || !strings.Contains(out.String(), tc.prints) {
 				t.Errorf("%d failed; want passing=%v and %q in:\n%s", failed, tc.passes, tc.prints, &out)
 			}
 		})
 	}
 }
 
-// A daemon leaves its parent and its session. Its CPU time must count for the row all the same.
+func TestSoakGoesOnAfterAFailureAndSaysWhereItStopped(t *testing.T) {
+	var out strings.Builder
+	r := subjectRunner(t, "wrong", &out)
+	r.commands.seed = 0
+	r.over = func() bool { return strings.Contains(out.String(), "coded TestSubject") }
+	results := r.soak([]search{{"a", mount.jobs("TestSubject")}, {"b", coded.jobs("TestSubject")}, {"c", moved.jobs("TestSubject")}}, 0)
+	if failed := r.summarize(results); failed != 1 || len(results) != 2 {
+		t.Errorf("%d of %d jobs failed, want 1 of 2", failed, len(results))
+	}
+	for _, want := range []string{"make soak START=c", "RUN='^TestSubject$$' SEED="} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in:\n%s", want, &out)
+		}
+	}
+}
+
+func TestAStuckTestIsToldFromASlowOne(t *testing.T) {
+	var start time.Time
+	for used, want := range map[time.Duration]bool{400 * time.Millisecond: true, 600 * time.Millisecond: false} {
+		samples := []cpuSample{
+			{start, map[int]time.Duration{1: time.Hour}},
+			{start.Add(10 * time.Second), map[int]time.Duration{1: time.Hour + used, 2: 0}},
+		}
+		if got := wereIdle(samples); got != want {
+			t.Errorf("%v of CPU time in 10 s: idle is %v", used, got)
+		}
+	}
+}
+
+// A daemon leaves its parent and its session. Its CPU time must count for the job all the same.
 func TestSupervisorAdoptsDaemons(t *testing.T) {
 	harness.Need(t, "setsid")
 	const script = `setsid -f sh -c 'echo $$; ulimit -t 1; while :; do :; done'; exit 3`
@@ -154,6 +141,6 @@ func TestSupervisorAdoptsDaemons(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := syscall.Kill(daemon, 0); !errors.Is(err, syscall.ESRCH) {
-		t.Errorf("the daemon outlives its row: %v", err)
+		t.Errorf("the daemon outlives its job: %v", err)
 	}
 }

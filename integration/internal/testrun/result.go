@@ -2,28 +2,29 @@ package main
 
 import (
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/capstan-fs/capstan/integration/internal/testplan"
 	"github.com/capstan-fs/capstan/integration/leash"
 )
 
-// result is how a row ended. Its times are those of this run.
+// result is how a job ended.
 type result struct {
-	testplan.Row
-	output string // in the format of go test -v
-	err    error
-	idle   bool // it timed out while none of its processes worked
+	job
+	wall, cpu time.Duration
+	repeat    string // the command line for that
+	output    string // in the format of go test -v
+	err       error
+	idle      bool // it timed out while none of its processes worked
 }
 
 var (
 	failLine    = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
 	skipLine    = regexp.MustCompile(`(?m)^ *--- SKIP: (\S+)`)
-	timeoutLine = regexp.MustCompile(`(?m)^` + leash.TimeoutMark + `(\S+)`)
 	dumpsLine   = regexp.MustCompile(leash.DumpsMark + `\S+`)
-	crashLine   = regexp.MustCompile(`(?m)^ *(panic: |fatal error: |WARNING: DATA RACE)`)
 	switchLine  = regexp.MustCompile(`^=== [A-Z]+ +(\S+)`)
 	logLine     = regexp.MustCompile(`^ +\S+\.go:\d+: (.*)`)
 	cleanupLine = regexp.MustCompile(`^ +(among|leash)\.go:`)
@@ -37,30 +38,23 @@ func (r result) tests(line *regexp.Regexp) (names []string) {
 	return names
 }
 
-// onlyTimedOut reports whether time-outs account for every failure. A time-out fails its test,
-// the tests above it and the subtests that were still to finish, but no sibling.
-func (r result) onlyTimedOut() bool {
-	failed, timedOut := r.tests(failLine), r.tests(timeoutLine)
-	if r.err == nil || r.Suite == testplan.Make || len(failed) == 0 || crashLine.MatchString(r.output) {
-		return false
+// checkSkips returns an error if a test was skipped that none of the patterns allows.
+func (r result) checkSkips(allowed []string) error {
+	unexpected := slices.DeleteFunc(r.tests(skipLine), func(name string) bool {
+		return slices.ContainsFunc(allowed, func(pattern string) bool {
+			matches, err := path.Match(pattern, name)
+			return err == nil && matches
+		})
+	})
+	if len(unexpected) == 0 {
+		return nil
 	}
-	for _, f := range failed {
-		explains := func(t string) bool {
-			return slices.Contains(failed, t) && (strings.HasPrefix(f+"/", t+"/") || strings.HasPrefix(t, f+"/"))
-		}
-		if !slices.ContainsFunc(timedOut, explains) {
-			return false
-		}
-	}
-	return true
+	return fmt.Errorf("skipped, but not in %s: %s", skipsFile, strings.Join(unexpected, " "))
 }
 
 // skips names each skipped test with its reason: the last thing that it logged, apart from the
 // messages of the harness's cleanup.
 func (r result) skips() (lines []string) {
-	if !r.Suite.Cluster() {
-		return nil
-	}
 	reasons, current := map[string]string{}, ""
 	for line := range strings.Lines(r.output) {
 		if m := switchLine.FindStringSubmatch(line); m != nil {
@@ -89,13 +83,13 @@ func (r result) firstMessages() string {
 			lines = append(lines, fmt.Sprintf("%.*s\n", longest, strings.TrimSuffix(line, "\n")))
 		}
 	}
-	return "first messages of " + r.Name + ":\n" + strings.Join(lines, "")
+	return "first messages of " + r.name + ":\n" + strings.Join(lines, "")
 }
 
 // dumps says where the goroutine dumps of a time-out are.
 func (r result) dumps() string { return dumpsLine.FindString(r.output) }
 
-func (r result) skipped() bool { return r.err == nil && slices.Contains(r.tests(skipLine), r.Name) }
+func (r result) skipped() bool { return r.err == nil && slices.Contains(r.tests(skipLine), r.name) }
 
 func (r result) summary() string {
 	status, cause := "ok", ""
@@ -109,5 +103,5 @@ func (r result) summary() string {
 	case r.skipped():
 		status = "skip"
 	}
-	return fmt.Sprintf("%-4s %6.1fs %v%s\n", status, r.Wall.Seconds(), r.Key, cause)
+	return fmt.Sprintf("%-4s %6.1fs %6.1fs CPU  %v%s\n", status, r.wall.Seconds(), r.cpu.Seconds(), r.job, cause)
 }

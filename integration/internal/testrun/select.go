@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,121 +8,79 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/capstan-fs/capstan/integration/internal/testplan"
 )
 
 // selection is what the command line asks for.
 type selection struct {
-	table     testplan.Table
-	plan      testplan.Plan
-	seed      uint64
-	subtests  string
-	wholeRows bool // the rows run as the table means them, so their times are worth keeping
+	jobs     []job
+	within   string   // selects the subtests of a mount test, or the tests of a package
+	searches []search // of a soak
+	skips    []string // in the gate, the tests that may be skipped
 }
 
-func (o options) selectRows(what []string) (selection, error) {
-	table, err := readTable(testplan.Path)
+func (o options) selectJobs(what []string) (s selection, err error) {
+	names := o.run
+	switch first := suite(what[0]); {
+	case first.cluster() && o.run != "":
+		names, s.within, _ = strings.Cut(o.run, "/")
+		s.jobs, err = anyClusterTests(what, names)
+		return s, err
+	case first == unit || first == race:
+		names, s.within, _ = strings.Cut(o.run, " ")
+	}
+	matcher, err := regexp.Compile(names)
 	if err != nil {
-		return selection{}, err
+		return s, fmt.Errorf("-run: %w", err)
 	}
-	s := selection{table: table, seed: o.seed}
-	tests := o.run
-	if testplan.Suite(what[0]).Cluster() && o.run != "" {
-		tests, s.subtests, _ = strings.Cut(o.run, "/")
-		s.plan.Required, err = clusterRows(table, what, tests)
-	} else {
-		err = s.fromTable(what)
-	}
+	c, err := readCatalog(os.DirFS("."))
 	if err != nil {
-		return selection{}, err
+		return s, err
 	}
-	matcher, err := regexp.Compile(tests)
-	if err != nil {
-		return selection{}, fmt.Errorf("-run: %w", err)
-	}
-	matches := func(r testplan.Row) bool { return matcher.MatchString(r.Name) }
-	s.plan.Required = s.plan.Required.Where(matches)
-	s.plan.Optional = s.plan.Optional.Where(matches)
-	s.wholeRows = s.subtests == "" && os.Getenv(nestedEnv) == ""
-	return s, nil
-}
-
-// fromTable selects rows of the table. Tests that it lacks so far are among them.
-func (s *selection) fromTable(what []string) error {
-	source, err := testplan.Discover(os.DirFS("."))
-	if err != nil {
-		return err
-	}
-	s.table, _, _ = s.table.Merge(source)
+	unwanted := func(j job) bool { return !matcher.MatchString(j.name) }
 	switch what[0] {
 	case "quick":
-		s.plan.Required = s.table.Where(func(r testplan.Row) bool { return r.Tier == testplan.Quick })
-		return nil
-	case "all", "ci":
-		return s.forTree(source, what[0] == "all")
+		s.jobs, _ = c.gate()
+		s.skips = c.skips
+	case "rest":
+		_, s.jobs = c.gate()
+		s.skips = c.skips
+	case "soak":
+		s.searches, err = chooseSearches(c.searches(), o.only, o.start)
+		for i := range s.searches {
+			s.searches[i].jobs = slices.DeleteFunc(s.searches[i].jobs, unwanted)
+		}
+		s.jobs = jobsOf(s.searches)
+	default:
+		s.jobs, err = c.inSuites(what)
 	}
-	suites, err := parseSuites(what)
-	s.plan.Required = s.table.Where(func(r testplan.Row) bool { return slices.Contains(suites, r.Suite) })
-	return err
+	s.jobs = slices.DeleteFunc(s.jobs, unwanted)
+	return s, err
 }
 
-func (s *selection) forTree(source testplan.Source, everything bool) error {
-	tree, err := treeHash()
-	if err != nil {
-		return err
+func (c *catalog) inSuites(names []string) (jobs []job, err error) {
+	for _, name := range names {
+		some, known := c.suites[suite(name)]
+		if !known {
+			return nil, fmt.Errorf("%q is not one of the suites %s", name, suiteNames)
+		}
+		jobs = append(jobs, some...)
 	}
-	s.seed = cmp.Or(s.seed, tree.Seed())
-	if everything {
-		s.plan.Required = s.table
-		fmt.Printf("# tree %.12s: seed %d\n", tree, s.seed)
-		return nil
-	}
-	base, changed, err := changedFiles()
-	if err != nil {
-		return err
-	}
-	s.plan = s.table.Plan(tree, source, changed, testplan.Budget)
-	fmt.Printf("# tree %.12s: seed %d, mode %s; %d files changed since %.12s\n",
-		tree, s.seed, tree.Mode(), len(changed), base)
-	fmt.Printf("# %d required rows for about %v, %d rotating rows for about %v\n",
-		len(s.plan.Required), testplan.Cost(s.plan.Required).Round(time.Second),
-		len(s.plan.Optional), testplan.Cost(s.plan.Optional).Round(time.Second))
-	return nil
+	return jobs, nil
 }
 
-// clusterRows lets any test run in any cluster suite, whether or not the table has such a row.
-// It asks the test binary, which is much quicker than reading the source in an emulated guest.
-func clusterRows(table testplan.Table, what []string, tests string) (testplan.Table, error) {
-	suites, err := parseSuites(what)
-	if err != nil {
-		return nil, err
-	}
-	out, err := exec.Command(filepath.Join(".", clusterBinary), "-test.list", "(?:"+tests+")").CombinedOutput()
+// anyClusterTests lets any test run in any cluster suite, whether or not that lists it. It asks the
+// test binary, which is much quicker than reading the source in an emulated guest.
+func anyClusterTests(suites []string, pattern string) (jobs []job, err error) {
+	out, err := exec.Command(filepath.Join(".", clusterBinary), "-test.list", "(?:"+pattern+")").CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("list tests: %w\n%s", err, out)
 	}
-	var rows testplan.Table
-	for _, suite := range suites {
-		if !suite.Cluster() {
-			return nil, fmt.Errorf("-run cannot select in the suites %s and %s at once", what[0], suite)
+	tests := slices.DeleteFunc(strings.Fields(string(out)), func(name string) bool { return !strings.HasPrefix(name, "Test") })
+	for _, name := range suites {
+		if !suite(name).cluster() {
+			return nil, fmt.Errorf("-run cannot select in the suites %s and %s at once", suites[0], name)
 		}
-		for _, name := range strings.Fields(string(out)) {
-			if strings.HasPrefix(name, "Test") {
-				rows = append(rows, testplan.NewRow(testplan.Key{Suite: suite, Name: name}))
-			}
-		}
+		jobs = append(jobs, suite(name).jobs(tests...)...)
 	}
-	return rows.WithTimes(table), nil
-}
-
-func parseSuites(names []string) (suites []testplan.Suite, err error) {
-	for _, name := range names {
-		if !slices.Contains(testplan.Suites, testplan.Suite(name)) {
-			return nil, fmt.Errorf("%q is not one of the suites %v", name, testplan.Suites)
-		}
-		suites = append(suites, testplan.Suite(name))
-	}
-	return suites, nil
+	return jobs, nil
 }

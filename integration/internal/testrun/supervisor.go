@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A row runs under a supervisor, which is this program with one of these as its first argument.
-// The supervisor adopts the daemons that the row starts. So they remain its descendants, their CPU
-// time counts for the row, and none outlives it.
+// A job runs under a supervisor, which is this program with one of these as its first argument.
+// The supervisor adopts the daemons that the job starts. So they remain its descendants, their CPU
+// time counts for the job, and none outlives it.
 const (
 	withOwnNetwork    = "supervise-with-own-network"
 	withSharedNetwork = "supervise"
 )
 
-// cleanupTime is how long a row's processes may go on after its command, to remove its files.
+// cleanupTime is how long a job's processes may go on after its command, to remove its files.
 const cleanupTime = 20 * time.Second
 
 func supervised(c command, output io.Writer) *exec.Cmd {

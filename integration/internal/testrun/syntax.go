@@ -1,7 +1,8 @@
-package testplan
+package main
 
 import (
 	"go/ast"
+	"go/types"
 	"slices"
 )
 
@@ -24,9 +25,8 @@ func (f goFile) imports(quoted string) bool {
 	return slices.ContainsFunc(f.Imports, func(spec *ast.ImportSpec) bool { return spec.Path.Value == quoted })
 }
 
-// longForms returns the functions that read CAPSTAN_REAL, directly or through others.
-func longForms(files []goFile) map[string]bool {
-	const variable = `"CAPSTAN_REAL"`
+// dependents returns the functions that use something, directly or through others.
+func dependents(files []goFile, on string) map[string]bool {
 	users := map[string][]string{}
 	for _, f := range files {
 		for _, fn := range f.functions() {
@@ -35,19 +35,20 @@ func longForms(files []goFile) map[string]bool {
 			}
 		}
 	}
-	long := map[string]bool{}
-	for queue := []string{variable}; len(queue) > 0; queue = queue[1:] {
+	found := map[string]bool{}
+	for queue := []string{on}; len(queue) > 0; queue = queue[1:] {
 		for _, user := range users[queue[0]] {
-			if !long[user] {
-				long[user] = true
+			if !found[user] {
+				found[user] = true
 				queue = append(queue, user)
 			}
 		}
 	}
-	return long
+	return found
 }
 
 // uses returns the names that fn calls, and the names and literals that it passes in calls.
+// A qualifier counts too, as in "os.".
 func uses(fn *ast.FuncDecl) (names []string) {
 	for node := range ast.Preorder(fn) {
 		call, ok := node.(*ast.CallExpr)
@@ -59,7 +60,7 @@ func uses(fn *ast.FuncDecl) (names []string) {
 			case *ast.Ident:
 				names = append(names, e.Name)
 			case *ast.SelectorExpr:
-				names = append(names, e.Sel.Name)
+				names = append(names, e.Sel.Name, types.ExprString(e.X)+".")
 			case *ast.BasicLit:
 				names = append(names, e.Value)
 			}
