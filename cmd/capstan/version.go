@@ -36,10 +36,21 @@ func revision() string {
 	return commit + modified
 }
 
+func versionLine() string {
+	return fmt.Sprintf("capstan %s (revision %s), data format %d", release(), revision(), datadir.Format)
+}
+
+// answerVersionFlag makes --version print what the verb prints.
+func answerVersionFlag(root *cobra.Command) {
+	root.Version = release()
+	root.SetVersionTemplate(versionLine() + "\n")
+	root.Flags().Bool("version", false, "print the version")
+}
+
 func versionCmd() *cobra.Command {
 	return &cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "capstan %s (revision %s), data format %d\n", release(), revision(), datadir.Format)
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), versionLine())
 			return err
 		}}
 }
