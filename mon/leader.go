@@ -302,6 +302,10 @@ func (l *Leader) message(ev Message) {
 			l.send(ev.From, ev.Tid, &wire.MonReply{Epoch: in.Since})
 			return
 		}
+		if ev.Peer.Kind == wire.KindMDS && ev.Peer != m.Instance && l.state.OSD.IsBlocklisted(ev.Peer) {
+			l.send(ev.From, ev.Tid, &wire.MonReply{Errno: ESTALE, Text: "a daemon that has been replaced cannot evict"})
+			return
+		}
 		i := m.Instance
 		ask(&Block{Instance: i, Reason: m.Reason, Clean: m.Clean}, func(s State, err error) wire.Message {
 			errno, text := errnoOf(err)

@@ -434,6 +434,19 @@ func TestLostLeadershipAnswersNobodyWithAResult(t *testing.T) {
 	}
 }
 
+// A rank that is cut off finds its clients silent. Its evictions arrive when the network is back.
+func TestAReplacedRankEvictsNobody(t *testing.T) {
+	g := running(t)
+	replaced, successor, client := inst(wire.KindMDS, 1, 1), inst(wire.KindMDS, 2, 1), inst(wire.KindClient, 1, 1)
+	g.step(Message{From: 7, Tid: 1, Msg: &wire.BlocklistAdd{Instance: replaced}})
+	for i, from := range []wire.Instance{replaced, successor} {
+		g.step(Message{From: ConnID(8 + i), Peer: from, Tid: 1, Msg: &wire.BlocklistAdd{Instance: client}})
+		if fenced := g.s.OSD.IsBlocklisted(client); fenced != (from == successor) {
+			t.Errorf("after the request of %v, fenced is %v", from, fenced)
+		}
+	}
+}
+
 func TestCleanEntriesExpireAfterAnHour(t *testing.T) {
 	g := running(t)
 	clean, evicted := inst(wire.KindClient, 1, 1), inst(wire.KindClient, 2, 1)
