@@ -147,7 +147,8 @@ func quotaExportCmd() *cobra.Command {
 }
 
 func quotaImportCmd() *cobra.Command {
-	return &cobra.Command{Use: "import DIR FILE", Short: "Set the limits that a CSV file lists", Args: cobra.ExactArgs(2),
+	var dryRun bool
+	cmd := &cobra.Command{Use: "import DIR FILE", Short: "Set the limits that a CSV file lists", Args: cobra.ExactArgs(2),
 		Long: `The file has the columns of quota export, in any order. An empty cell keeps a limit, and 0 removes it.
 Other users and groups keep their limits. A file with an error changes nothing.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -162,6 +163,8 @@ Other users and groups keep their limits. A file with an error changes nothing.`
 			for _, heading := range file.Ignored {
 				cmd.PrintErrf("warning: the column %.64q is ignored\n", heading)
 			}
-			return change.storeImport(file.Rows)
+			return change.storeImport(file.Rows, dryRun)
 		}}
+	cmd.Flags().BoolVarP(&dryRun, "dry-run", "n", false, "only print the limits that would change")
+	return cmd
 }

@@ -56,6 +56,17 @@ func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
 	if len(rows) > 0 {
 		c.warnOfNesting()
 	}
+	return c.print(rows)
+}
+
+func (c *quotaChange) preview(rows ...wire.OwnerQuota) error {
+	for _, row := range rows {
+		c.tree.Present[row.Owner] = row
+	}
+	return c.print(rows)
+}
+
+func (c *quotaChange) print(rows []wire.OwnerQuota) error {
 	owners, ids := quotas.NewOwners(), map[wire.OwnerKind][]string{}
 	for _, row := range rows {
 		ids[row.Owner.Kind()] = append(ids[row.Owner.Kind()], decimal(row.Owner.ID()))
@@ -76,13 +87,17 @@ func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
 }
 
 // storeImport prints only the rows that differ.
-func (c *quotaChange) storeImport(rows []wire.OwnerQuota) error {
+func (c *quotaChange) storeImport(rows []wire.OwnerQuota, dryRun bool) error {
 	listed := len(rows)
 	rows = slices.DeleteFunc(rows, func(row wire.OwnerQuota) bool { return row == c.tree.Present.Applying(row.Owner) })
-	if err := c.store(rows...); err != nil {
+	apply, outcome := c.store, "changed"
+	if dryRun {
+		apply, outcome = c.preview, "would change"
+	}
+	if err := apply(rows...); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(c.cmd.OutOrStdout(), "%d changed, %d unchanged\n", len(rows), listed-len(rows))
+	_, err := fmt.Fprintf(c.cmd.OutOrStdout(), "%d %s, %d unchanged\n", len(rows), outcome, listed-len(rows))
 	return err
 }
 

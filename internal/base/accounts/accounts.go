@@ -20,16 +20,23 @@ const (
 	maxCached   = 1 << 17 // answers; then all are dropped
 	cacheFor    = 10 * time.Minute
 	keysPerCall = 256
-	// callLimit bounds one call of getent. After that, the service is left alone for pauseAfterFailure.
+	// callLimit bounds one call of getent, which looks up one key after the other. The next call has
+	// fewer keys. If even one takes so long, the service is left alone for pauseAfterFailure.
+	shrinkBy          = 16
 	callLimit         = 10 * time.Second
 	pauseAfterFailure = time.Minute
 )
+
+var errSlow = fmt.Errorf("gave no answer in %v", callLimit)
 
 // Directory has the users or the groups. It is safe for concurrent use.
 type Directory struct {
 	noun     string
 	database string // for getent
 	inFiles  func(key string) (account, bool)
+	// asName looks up digits as a name, which getent cannot. It returns the id, or "".
+	asName func(digits string) (string, error)
+	ask    func(database string, keys []string) ([]account, error)
 
 	mu       sync.Mutex
 	cached   map[string]account // by name or number; the zero value for an unknown one
@@ -42,7 +49,7 @@ type account struct{ name, id string }
 
 // Users returns a directory of users with an empty cache.
 func Users() *Directory {
-	return &Directory{noun: "user", database: "passwd", inFiles: func(key string) (account, bool) {
+	return &Directory{noun: "user", database: "passwd", ask: getent, asName: uidOfLogin, inFiles: func(key string) (account, bool) {
 		lookup := user.Lookup
 		if isNumber(key) {
 			lookup = user.LookupId
@@ -57,7 +64,7 @@ func Users() *Directory {
 
 // Groups returns a directory of groups with an empty cache.
 func Groups() *Directory {
-	return &Directory{noun: "group", database: "group", inFiles: func(key string) (account, bool) {
+	return &Directory{noun: "group", database: "group", ask: getent, asName: gidOfName, inFiles: func(key string) (account, bool) {
 		lookup := user.LookupGroup
 		if isNumber(key) {
 			lookup = user.LookupGroupId
@@ -77,7 +84,8 @@ func isName(key string) bool {
 	return key != "" && !isNumber(key) && !strings.ContainsAny(key[:1], "+- \t") && !strings.ContainsAny(key, ":\x00\n")
 }
 
-// ID takes a name or a number.
+// ID takes a name or a number. It refuses a number that is also the name of another id, unless a +
+// precedes it.
 func (d *Directory) ID(name string) (uint32, error) {
 	number := strings.TrimPrefix(name, "+") // as for chown
 	if isName(name) {
@@ -90,6 +98,9 @@ func (d *Directory) ID(name string) (uint32, error) {
 	id, err := strconv.ParseUint(number, 10, 32)
 	if err != nil {
 		return 0, fmt.Errorf("unknown %s %.64q: give a name that this host knows, or a number", d.noun, name)
+	}
+	if other := d.idOfDigits(name); other != "" && other != strconv.FormatUint(id, 10) {
+		return 0, fmt.Errorf("%s is also the name of the %s with the id %s: write +%[3]s for that one, or +%[1]s for the number", name, d.noun, other)
 	}
 	return uint32(id), nil
 }
@@ -137,16 +148,23 @@ func (d *Directory) load(keys []string) {
 			missing = append(missing, key)
 		}
 	}
-	for part := range slices.Chunk(missing, keysPerCall) {
-		if d.failure != nil && time.Since(d.failedAt) < pauseAfterFailure {
-			return
+	for size := keysPerCall; len(missing) > 0 && !d.paused(); {
+		part := missing[:min(size, len(missing))]
+		answers, err := d.ask(d.database, part)
+		if errors.Is(err, errSlow) && len(part) > 1 {
+			size = max(1, len(part)/shrinkBy)
+			continue
 		}
-		answers, err := getent(d.database, part)
 		d.failure, d.failedAt = err, time.Now()
 		if err == nil {
 			d.remember(part, answers)
 		}
+		missing = missing[len(part):]
 	}
+}
+
+func (d *Directory) paused() bool {
+	return d.failure != nil && time.Since(d.failedAt) < pauseAfterFailure
 }
 
 // remember matches answers to their keys. A service may answer with another spelling of a name, so a name
@@ -183,7 +201,7 @@ func getent(database string, keys []string) ([]account, error) {
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("`getent %s` gave no answer in %v", database, callLimit)
+		return nil, fmt.Errorf("`getent %s` %w", database, errSlow)
 	case err != nil && (!exited || exit.ExitCode() != someAreUnknown):
 		return nil, fmt.Errorf("`getent %s`: %w", database, err)
 	}

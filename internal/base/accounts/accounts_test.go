@@ -89,3 +89,41 @@ func TestAFailingServiceIsNotTakenForAnUnknownName(t *testing.T) {
 		t.Errorf("the name is %q, after %d calls", got, calls())
 	}
 }
+
+func TestASlowServiceIsAskedForFewerNamesAtATime(t *testing.T) {
+	service(t, ldap)
+	var names []string
+	for i := range 300 {
+		names = append(names, fmt.Sprint("u", 70000+i))
+	}
+	for inTime, wantTimeouts := range map[int]int{200: 1, 0: 3} {
+		users, timeouts := Users(), 0
+		users.ask = func(database string, keys []string) ([]account, error) {
+			if len(keys) > inTime {
+				timeouts++
+				return nil, errSlow
+			}
+			return getent(database, keys)
+		}
+		users.Preload(names)
+		if _, err := users.ID(names[299]); (err == nil) != (inTime > 0) || timeouts != wantTimeouts {
+			t.Errorf("with %d names in time: %v after %d timeouts", inTime, err, timeouts)
+		}
+	}
+}
+
+func TestALoginOfDigitsIsNotTakenForAUID(t *testing.T) {
+	service(t, ldap)
+	const id = "#!/bin/sh\ncase $2 in 4711234 | 2004) echo 2004 ;; *) exit 1 ;; esac"
+	if err := os.WriteFile(filepath.Join(os.Getenv("PATH"), "id"), []byte(id), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Users().ID("4711234"); err == nil || !strings.Contains(err.Error(), "write +2004 for that one, or +4711234") {
+		t.Errorf("the login gives %v", err)
+	}
+	for text, want := range map[string]uint32{"+4711234": 4711234, "2004": 2004, "2005": 2005} {
+		if got, err := Users().ID(text); got != want || err != nil {
+			t.Errorf("%s gives %d, %v", text, got, err)
+		}
+	}
+}

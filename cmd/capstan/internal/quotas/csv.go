@@ -77,7 +77,7 @@ func parseImport(raw []byte, present Present) (*Import, error) {
 	}
 	entries, err := readEntries(s)
 	if err == nil {
-		err = findOwners(entries)
+		err = findOwners(entries, present)
 	}
 	if err != nil {
 		return nil, err
@@ -112,7 +112,10 @@ func readEntries(s *sheet) (entries []entry, _ error) {
 			return entries, nil
 		case err != nil:
 			return nil, err
-		case isHeader(cells) && len(cells) == s.width && heading(s.cell(cells, kindColumn)) == kindColumn: // files were joined
+		case isHeader(cells): // files were joined
+			if err := s.takeHeader(cells); err != nil {
+				return nil, fmt.Errorf("line %d: %w", line, err)
+			}
 			continue
 		case len(entries) == maxOwners:
 			return nil, fmt.Errorf("a directory holds limits for at most %d users and groups", maxOwners)
@@ -140,7 +143,7 @@ func plainID(cell string, commaSeparated bool) (string, error) {
 	return plainNumber(cell, commaSeparated, 0)
 }
 
-func findOwners(entries []entry) (err error) {
+func findOwners(entries []entry, present Present) (err error) {
 	names, directories := map[string][]string{}, NewOwners()
 	for _, e := range entries {
 		if strings.ContainsFunc(e.id, unicode.IsLetter) {
@@ -152,7 +155,11 @@ func findOwners(entries []entry) (err error) {
 	lines := map[wire.Owner]int{}
 	for i := range entries {
 		e := &entries[i]
-		if e.owner, err = directories.Parse(e.kind, e.id); err != nil {
+		// Export writes ids. So a number that has limits is one, even if it is also a login.
+		if e.owner, err = directories.Parse(e.kind, "+"+e.id); err != nil || !present[e.owner].Own {
+			e.owner, err = directories.Parse(e.kind, e.id)
+		}
+		if err != nil {
 			return fmt.Errorf("line %d: %w", e.line, err)
 		}
 		if first := lines[e.owner]; first != 0 {

@@ -41,6 +41,8 @@ func TestImportReadsWhatSpreadsheetsSave(t *testing.T) {
 		"old Mac":           "kind,id,bytes,files\rgroup,7,2.00E+12,5000.0\r",
 		"title and padding": "Limits of M\xe4rz,,,\n,,,\nkind,id,bytes,files\ngroup,7,2000000000000,5000\n,,,\n",
 		"other columns":     "Note,Files,Soft_Bytes,Bytes,ID,Kind\n\"until May, then ask\",\"5,000\",none,\"2,000,000,000,000\",7.0,group\n",
+		"joined files":      header + "id,files,kind,bytes\n7,5000,group,2000000000000",
+		"same width":        "kind,id,bytes,files\nkind,id,files,bytes\ngroup,7,5000,2000000000000",
 		"short row":         header + "group,7,2 000 000 000 000,5'000",
 	} {
 		if got := imported(text); got != "group,7,2000000000000,5000,0,0" {
@@ -76,6 +78,8 @@ func TestImportNamesWhatItRefuses(t *testing.T) {
 		header + "user,7,,5.000,,":          "may be 5000 or have three decimals",
 		header + "user,4294967296,1,,,":     "unknown user",
 		"kind;id;files\nuser;7;5,000":       "may be 5000",
+		"kind;id;bytes\nuser;7;1.500 GB":    "may be 1500 GB",
+		header + "user,7,,2.000k,,":         "may be 2000k",
 		"kind,id,size\nuser,7,1":            "the header names no limit",
 		"kind,id,bytes,Bytes\n":             "two columns named bytes",
 		"user,7,1,,,":                       "no header",

@@ -12,11 +12,12 @@ import (
 const shownDigits = 6
 
 var (
-	withExponent = regexp.MustCompile(`^(\d)(?:[.,](\d{1,20}))?[eE]\+?(\d{1,2})$`)
-	zeroFraction = regexp.MustCompile(`^(.*\d)[.,](?:0|00|0{4,20})$`)
-	grouped      = regexp.MustCompile(`^[1-9]\d{0,2}(?:(?:,\d{3})+|(?:\.\d{3})+|(?:[\p{Z}'’]\d{3})+)$`)
-	decimalComma = regexp.MustCompile(`^(\d+),(\d{1,2}\p{Z}*\pL+)$`)
-	notDigit     = regexp.MustCompile(`\D`)
+	withExponent  = regexp.MustCompile(`^(\d)(?:[.,](\d{1,20}))?[eE]\+?(\d{1,2})$`)
+	zeroFraction  = regexp.MustCompile(`^(.*\d)[.,](?:0|00|0{4,20})$`)
+	grouped       = regexp.MustCompile(`^[1-9]\d{0,2}(?:(?:,\d{3})+|(?:\.\d{3})+|(?:[\p{Z}'’]\d{3})+)$`)
+	decimalComma  = regexp.MustCompile(`^(\d+),(\d{1,2}\p{Z}*\pL+)$`)
+	threeDecimals = regexp.MustCompile(`^([1-9]\d{0,2})[.,](\d{3}\p{Z}*\pL+)$`)
+	notDigit      = regexp.MustCompile(`\D`)
 )
 
 // plainNumber undoes the ways in which spreadsheets and people write a number. It returns any other text as it
@@ -25,6 +26,9 @@ var (
 func plainNumber(cell string, commaSeparated bool, present uint64) (string, error) {
 	if m := withExponent.FindStringSubmatch(cell); m != nil {
 		return withoutExponent(cell, m[1]+m[2], m[3], present)
+	}
+	if m := threeDecimals.FindStringSubmatch(cell); m != nil {
+		return "", fmt.Errorf("%q may be %s or have three decimals: write it without a separator, or with more or fewer decimals", cell, m[1]+m[2])
 	}
 	text := zeroFraction.ReplaceAllString(cell, "$1")
 	if !grouped.MatchString(text) {

@@ -91,7 +91,7 @@ func (s *sheet) takeHeader(cells []string) error {
 			return fmt.Errorf("the header has two columns named %s", name)
 		case slices.Contains(columns, name):
 			s.columns[name] = i
-		case cell != "":
+		case cell != "" && !slices.Contains(s.ignored, cell):
 			s.ignored = append(s.ignored, cell)
 		}
 	}

@@ -25,6 +25,9 @@ func LookUpUser(ctx context.Context, name string, groups []string) (User, error)
 		if groups = strings.Fields(string(out)); err != nil || len(groups) == 0 {
 			return User{}, fmt.Errorf("this host does not know the groups of user %q: name them with --groups", name)
 		}
+		for i := range groups {
+			groups[i] = "+" + groups[i] // an id, even if a group has that name
+		}
 	}
 	if len(groups) > maxGroups {
 		return User{}, fmt.Errorf("a user can have at most %d groups", maxGroups)
