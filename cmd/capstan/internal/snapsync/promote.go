@@ -43,7 +43,7 @@ func (c Copier) Promote(ctx context.Context, path string) (p Promotion, _ error)
 	p.Directory, p.Already = path, h.promotion(last).Path
 	var incomplete error
 	if p.Already == "" {
-		_, incomplete = c.rollBack(ctx, target, last, mirrorname.Superseded, false, &p.Undone)
+		_, incomplete = c.rollBack(ctx, target, rollback{to: last, saveAs: mirrorname.Superseded}, &p.Undone)
 		if incomplete != nil && !errors.Is(incomplete, treecopy.ErrIncomplete) {
 			return p, fmt.Errorf("%q is not promoted: %w", path, incomplete)
 		}

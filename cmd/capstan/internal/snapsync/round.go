@@ -11,15 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
-	"github.com/capstan-fs/capstan/wire"
-)
-
-const (
-	// spareSnapshots of a target are for the round in progress, the last complete one, and switches.
-	spareSnapshots = 8
-	// maxUndone limits the snapshots of undone changes, which users of the target could otherwise pile up
-	// until no round can take one.
-	maxUndone = wire.MaxSnapshots - MaxKeep - spareSnapshots
 )
 
 // round is one of a Mirror.
@@ -59,7 +50,7 @@ func (r *round) run() (err error) {
 		if current, err := r.copyFirst(sources, targets); err != nil || current {
 			return err
 		}
-	} else if err := r.returnTo(c, sources); err != nil {
+	} else if err := r.returnTo(c, sources, targets); err != nil {
 		return err
 	}
 	next, err := r.takeNext()
@@ -85,8 +76,7 @@ func (r *round) takeNext() (Snapshot, error) {
 }
 
 func (r *round) expireUndone(targets history) error {
-	undone := targets.beginning(mirrorname.Undone)
-	for _, s := range undone[:max(0, len(undone)+1-maxUndone)] {
+	for _, s := range expiredUndone(targets) {
 		if err := r.target.remove(s); err != nil {
 			return err
 		}
@@ -95,16 +85,10 @@ func (r *round) expireUndone(targets history) error {
 	return nil
 }
 
-func (r *round) undonePrefix() string {
-	if r.switched {
-		return mirrorname.Superseded
-	}
-	return mirrorname.Undone
-}
-
 // copyFirst finishes a round without a common snapshot, and reports whether no further one must follow.
 func (r *round) copyFirst(sources, targets history) (current bool, _ error) {
-	first, begun := sources.sent(r.pair).last(), len(targets.beginning(begunPrefix+r.pair)) > 0
+	first, beginning := sources.sent(r.pair).last(), targets.beginning(begunPrefix+r.pair).last()
+	begun := beginning.ID != 0
 	var entries uint64
 	if err := Xattr(r.target.ProcPath(), "ceph.dir.entries", "%d", &entries); err != nil {
 		return false, err
@@ -113,8 +97,7 @@ func (r *round) copyFirst(sources, targets history) (current bool, _ error) {
 		return false, fmt.Errorf("the target %q is not empty, and is no mirror of %q: %w", r.Target, r.Source, errNoCommon)
 	}
 	if entries > 0 {
-		r.switched = r.switched || !begun
-		saved, err := r.target.take(stamped(r.undonePrefix()))
+		saved, err := r.target.take(stamped(undonePrefix(targets, beginning, r.switched)))
 		if err != nil {
 			return false, err
 		}
@@ -138,7 +121,7 @@ func (r *round) copyFirst(sources, targets history) (current bool, _ error) {
 }
 
 // returnTo makes the target what it was at the common snapshot.
-func (r *round) returnTo(c common, sources history) (err error) {
+func (r *round) returnTo(c common, sources, targets history) (err error) {
 	receiver, received, sent := r.target, c.target, c.source
 	if c.reversed {
 		receiver, received, sent = r.source, c.source, c.target
@@ -153,46 +136,12 @@ func (r *round) returnTo(c common, sources history) (err error) {
 	}
 	quiet := r.Copier
 	quiet.OnFailure = nil // the next step tries those again
-	// In a reversal, the round will also take from the target what the source never got.
-	failed, err := quiet.rollBack(r.ctx, r.target, c.target, r.undonePrefix(), c.reversed && !r.doubts.IsEmpty(), &r.status.Undone)
+	failed, err := quiet.rollBack(r.ctx, r.target, planRollback(targets, c, r.switched, r.doubts), &r.status.Undone)
 	r.doubts.AddAll(failed.Paths())
 	if errors.Is(err, treecopy.ErrIncomplete) {
 		return nil
 	}
 	return err
-}
-
-// rollBack returns a directory to one of its snapshots. Its present state stays in a new one if it differs,
-// or if keep is set. The result is where that has failed.
-func (c Copier) rollBack(ctx context.Context, dir *liveDir, to Snapshot, prefix string, keep bool, undone *Undone) (*treecopy.PathSet, error) {
-	source, err := dir.open(to.Name)
-	if err != nil {
-		return nil, err
-	}
-	defer source.Close()
-	saved, err := dir.take(stamped(prefix))
-	if err != nil {
-		return nil, err
-	}
-	base, err := dir.open(saved.Name)
-	if err != nil {
-		return nil, errors.Join(err, dir.remove(saved))
-	}
-	defer base.Close()
-	// After an error of the diff, the copy finds out where the fault is.
-	s, diffErr := surveyChanges(ctx, base, source, nil)
-	if ctx.Err() != nil || diffErr == nil && s.changes == 0 && !keep {
-		return nil, errors.Join(ctx.Err(), dir.remove(saved))
-	}
-	*undone = Undone{UndoneIn: saved.Path, UndoneChanges: s.changes}
-	cp := c.newCopy(source, dir.node, dir.path, &treecopy.Update{Base: base, Renames: s.renames})
-	if err = cp.Run(ctx); prefix != mirrorname.Superseded || err != nil && !errors.Is(err, treecopy.ErrIncomplete) {
-		return &cp.Failed, err
-	}
-	// A diff can then show what was undone, after the mirror has deleted its own snapshot.
-	without, takeErr := dir.take(saved.Name + "-base")
-	undone.UndoneBase = without.Path
-	return &cp.Failed, cmp.Or(takeErr, err)
 }
 
 // advance makes the live target equal to a snapshot of the source, except at r.doubts.
@@ -265,14 +214,5 @@ func (r *round) finish(next Snapshot) error {
 		return err
 	}
 	sent := slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID == next.ID })
-	return errors.Join(r.target.remove(r.outdated(targets)...), r.source.remove(sent...))
-}
-
-// outdated spares the last complete round, which may have the only good copy of what later ones lack.
-func (r *round) outdated(targets history) history {
-	rounds := targets.received(r.pair)
-	complete := rounds.where(func(n mirrorname.Name) bool { return !n.Incomplete }).last()
-	old := slices.DeleteFunc(rounds[:max(0, len(rounds)-r.Keep)], func(s Snapshot) bool { return s.ID == complete.ID })
-	promotions := targets.where(func(n mirrorname.Name) bool { return n.Kind == mirrorname.Promoted })
-	return slices.Concat(old, targets.sent(r.reverse), promotions, targets.beginning(begunPrefix))
+	return errors.Join(r.target.remove(outdatedRounds(targets, r.pair, r.reverse, r.Keep)...), r.source.remove(sent...))
 }
