@@ -29,8 +29,31 @@ func (m *Manager) Adopt(ctx context.Context, name, dir string, readOnly bool) (I
 			return Info{}, err
 		}
 		r.readOnly = r.readOnly || readOnly
+		if err := m.dropReplaced(t, name, r); err != nil {
+			return Info{}, err
+		}
 		return m.adopt(t, name, r)
 	})
+}
+
+// dropReplaced removes the record of an equal adoption whose directory or snapshot has been replaced, as
+// by a mirror's copy. An administrator who repeats the command thereby confirms the new one.
+func (m *Manager) dropReplaced(t *tree, name string, r record) error {
+	old, err := t.readRecord(name)
+	if errors.Is(err, ErrNotFound) {
+		return nil
+	}
+	if err != nil || old.sameAs(r) || old.typedPath() != r.typedPath() || old.readOnly != r.readOnly {
+		return err
+	}
+	if old.path == r.path { // so its keys still fit
+		return t.removeLink(name)
+	}
+	info, err := t.describe(name)
+	if err != nil || info.Problem == "" {
+		return err
+	}
+	return m.removeAdopted(t, info)
 }
 
 // recordFor finds what a path names.

@@ -94,13 +94,16 @@ func TestAnotherDirectoryAtTheAdoptedPathIsRefused(t *testing.T) {
 	treetest.Must(t, os.Mkdir(dir, 0o755))
 	_, err = s.Config(t.Context(), s.name, "host")
 	errtest.Contains(t, err, "is now another directory")
-	_, err = s.Adopt(t.Context(), s.name, clustertest.ClusterPath(t, dir), false)
+	_, err = s.Adopt(t.Context(), s.name, clustertest.ClusterPath(t, dir), true)
 	expectError(t, err, volume.ErrExists)
 
 	list, err := s.List(t.Context())
 	if !slices.ContainsFunc(list, func(v volume.Info) bool { return v.Name == s.name && v.Problem != "" }) {
 		t.Errorf("the list shows no problem: %+v, %v", list, err)
 	}
+	_, adoptErr := s.Adopt(t.Context(), s.name, clustertest.ClusterPath(t, dir), false) // as after a promotion
+	_, err = s.Config(t.Context(), s.name, "host")
+	treetest.Must(t, adoptErr, err)
 	treetest.Must(t, s.Remove(t.Context(), s.name))
 }
 

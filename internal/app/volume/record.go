@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -24,7 +25,7 @@ type record struct {
 	path     string   // of a live directory, or a wire.SnapRef.Path
 	dir      wire.Ino // for a snapshot, the directory of which it was taken
 	readOnly bool
-	source   string // how a snapshot was named; only for people
+	source   string // how a snapshot was named
 }
 
 func snapshotRecord(ref wire.SnapRef, source string) record {
@@ -32,6 +33,8 @@ func snapshotRecord(ref wire.SnapRef, source string) record {
 }
 
 func (r record) snapshot() (wire.SnapRef, bool) { return wire.ParseSnapRef(r.path) }
+
+func (r record) typedPath() string { return cmp.Or(r.source, r.path) }
 
 func (r record) sameAs(other record) bool {
 	return r.path == other.path && r.dir == other.dir && r.readOnly == other.readOnly
