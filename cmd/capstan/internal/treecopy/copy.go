@@ -47,12 +47,15 @@ type Copy struct {
 
 	// Failed has those paths after the run.
 	Failed PathSet
-	// Warnings are about the patterns of Exclude, after a run that has seen the whole tree.
+	// LinkedOutside counts the files that have further names in the source than were copied.
+	LinkedOutside uint64
+	// Warnings are about pools and the patterns of Exclude, after a run that has seen the whole tree.
 	Warnings []string
 
 	dirs, files, links, unchanged, removed, bytes   atomic.Uint64
 	ownersNotKept, linksNotKept, verified, failures atomic.Uint64
 
+	inOtherPools   atomic.Uint64
 	settingsHidden atomic.Bool
 	reporting      sync.Mutex
 }
@@ -100,6 +103,10 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	}
 	if err == nil {
 		c.Warnings = r.exclusions.Warnings()
+	}
+	if n := c.inOtherPools.Load(); n > 0 {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d files keep the pool of their source, which is not that of their destination; "+
+			"a new copy with --skip-xattr 'ceph.*.layout' would move them", n))
 	}
 	if n := c.failures.Load(); n > 0 && err == nil {
 		return fmt.Errorf("%w, with %d failures", ErrIncomplete, n)
@@ -234,6 +241,7 @@ func (c *copier) copyTree() (err error) {
 		only = &failed.root
 	}
 	c.retry = nil
+	c.LinkedOutside = uint64(max(0, c.hardLinks.unfinished.Load()))
 	c.endMoves(err != nil || c.ctx.Err() != nil)
 	// Also after a cancellation, since the walk may have lifted some.
 	err = errors.Join(err, c.setLimits())

@@ -115,6 +115,9 @@ func (f *file) copy() (*inodeID, error) {
 	if err != nil {
 		return nil, err
 	}
+	if f.dir.layout.inOtherPool(layout) {
+		f.inOtherPools.Add(1)
+	}
 	if f.old != nil {
 		if kept, err := f.keep(want, layout); kept {
 			return new(f.old.ID()), err

@@ -3,6 +3,7 @@ package treecopy
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -59,7 +60,27 @@ func (r *run) hidesSettings(src *node) bool {
 // have other names.
 type dirLayout struct {
 	value  string
-	copied bool // the destination's directory passes on the same
+	copied bool   // the destination's directory passes on the same
+	pool   string // that the destination's directory passes on
+	sentTo string // the pool that someone had chosen for the destination's root, if any
+}
+
+func poolOf(layout string) string {
+	_, pool, _ := strings.Cut(layout, "pool=")
+	return pool
+}
+
+// inOtherPool reports whether a copy with this layout lies elsewhere than its destination suggests.
+func (l dirLayout) inOtherPool(layout string) bool {
+	pool := poolOf(layout)
+	return layout != "" && (pool != l.pool || l.sentTo != "" && pool != l.sentTo)
+}
+
+func (l *dirLayout) set(value string, copied bool) {
+	l.value, l.copied = value, copied
+	if copied {
+		l.pool = poolOf(value)
+	}
 }
 
 // ownLayout is what a directory of the destination must have itself.
@@ -80,7 +101,7 @@ func (r *run) findDirLayout(d *dir) (ownLayout, error) {
 	}
 	own, found, err := d.src.GetXattr(wire.DirLayoutXattr)
 	if found {
-		d.layout = dirLayout{own, !skipped}
+		d.layout.set(own, !skipped)
 	}
 	if skipped || err != nil {
 		return ownLayout{}, inSource(err)
@@ -89,6 +110,7 @@ func (r *run) findDirLayout(d *dir) (ownLayout, error) {
 }
 
 // findTopLayout lets the root of the destination keep a layout of its own, unless that came from the base.
+// If both roots only inherit theirs, that of the destination applies.
 func (r *run) findTopLayout(d *dir) (ownLayout, error) {
 	value, origin, srcErr := extras.EffectiveLayout(d.src)
 	theirs, theirOrigin, dstErr := extras.EffectiveLayout(d.dst)
@@ -104,8 +126,13 @@ func (r *run) findTopLayout(d *dir) (ownLayout, error) {
 		free = baseOrigin == layoutxattr.Set && base == theirs
 	}
 	chosen := origin == layoutxattr.Set || origin == layoutxattr.Inherited
-	free = free && !r.skips(wire.DirLayoutXattr) && !d.partial
-	d.layout = dirLayout{value, chosen && free}
+	bothInherit := origin == layoutxattr.Inherited && theirOrigin == layoutxattr.Inherited
+	free = free && (!bothInherit || theirs == value) && !r.skips(wire.DirLayoutXattr) && !d.partial
+	d.layout = dirLayout{pool: poolOf(theirs)}
+	if theirOrigin == layoutxattr.Set || theirOrigin == layoutxattr.Inherited {
+		d.layout.sentTo = d.layout.pool
+	}
+	d.layout.set(value, chosen && free)
 	switch {
 	case !free, r.Update != nil && origin == layoutxattr.Inherited && theirs == value:
 		return ownLayout{}, nil

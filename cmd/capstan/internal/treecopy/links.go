@@ -5,12 +5,14 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // hardLinks remembers where the files with several names were first met, until all their names have been.
 type hardLinks struct {
-	firsts   table[firstName]
-	remember bool // also beyond that, because a name may be met twice
+	firsts     table[firstName]
+	remember   bool         // also beyond that, because a name may be met twice
+	unfinished atomic.Int64 // files of which some names have not been met
 
 	mu   sync.Mutex
 	busy map[string]chan struct{} // the files that a job is handling
@@ -39,7 +41,10 @@ func (h *hardLinks) handle(d *dir, name string, src *node, first func() (*inodeI
 	unlock := h.lock(key)
 	known, found, err := h.firsts.get(key)
 	if err == nil && found && string(known.Path) != d.path(name) {
-		if known.Left--; known.Left == 0 && !h.remember {
+		if known.Left--; known.Left == 0 {
+			h.unfinished.Add(-1)
+		}
+		if known.Left == 0 && !h.remember {
 			h.firsts.forget(key)
 		} else {
 			err = h.firsts.put(key, known)
@@ -53,6 +58,7 @@ func (h *hardLinks) handle(d *dir, name string, src *node, first func() (*inodeI
 	}
 	id, err := first()
 	if id != nil {
+		h.unfinished.Add(1)
 		err = errors.Join(err, h.firsts.put(key, firstName{[]byte(d.path(name)), *id, uint64(src.Nlink) - 1}))
 	}
 	return err
