@@ -30,13 +30,17 @@ func directoryOf(args []string) string {
 }
 
 func duCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "du [DIR]", Short: "Show what takes the space, largest first", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{Use: "du [PATH...]", Short: "Show what takes the space, largest first", Args: cobra.ArbitraryArgs,
 		Long: `It reads the totals that each directory keeps, and walks no files. Sizes are those that quotas count:
-holes are included, and a hard-linked file counts once. It needs no key.`}
+holes are included, and a hard-linked file counts only under its oldest name. It needs no key.`}
 	du := &treestat.Du{OnError: sayFailure(cmd)}
-	cmd.Flags().IntVarP(&du.Depth, "depth", "d", 1, "list directories down to so many levels below DIR")
+	cmd.Flags().IntVarP(&du.Depth, "depth", "d", 1, "list directories down to so many levels below PATH")
 	cmd.Flags().IntVar(&du.Rows, "rows", 30, "show so many of the largest, or 0 for all")
 	cmd.Flags().BoolVarP(&du.All, "all", "a", false, "list files too")
+	summarize := cmd.Flags().BoolP("summarize", "s", false, "show only each PATH itself")
+	cmd.MarkFlagsMutuallyExclusive("summarize", "depth")
+	cmd.Flags().BoolP("human-readable", "h", false, "accepted as by du(1); sizes always have units")
+	cmd.Flags().Bool("help", false, "help for du") // or else it would claim -h
 	order := cmd.Flags().String("sort", "bytes", "sort by bytes or files")
 	return snapVerb(cmd, duTable, func(ctx context.Context, args []string) (*treestat.Largest, error) {
 		switch {
@@ -48,7 +52,16 @@ holes are included, and a hard-linked file counts once. It needs no key.`}
 			return nil, fmt.Errorf("--rows must be from 0 to %d", treestat.MaxRows)
 		}
 		du.ByFiles, du.Rows = *order == "files", cmp.Or(du.Rows, treestat.MaxRows)
-		largest, err := du.Run(ctx, directoryOf(args))
+		if *summarize {
+			du.Depth = 0
+		}
+		if len(args) == 0 {
+			args = []string{"."}
+		}
+		largest, err := du.Run(ctx, args...)
+		if largest != nil && !cmd.Flags().Changed("json") {
+			cmd.PrintErrln("note: a file with hard links counts only under its oldest name; du(1) counts it under any")
+		}
 		return largest, partly(err, largest != nil && ctx.Err() == nil)
 	})
 }

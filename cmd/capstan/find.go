@@ -36,13 +36,14 @@ func findCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "find [DIR]", Short: "Find recent or large files without walking all", Args: cobra.MaximumNArgs(1),
 		Long: `Lists the entries that meet all conditions, in no particular order. It skips the directories whose
 totals rule out --changed-within, --min-size or, in a counted tree, --user. A hard-linked file whose
-oldest name is outside DIR may be skipped too. It needs no key.`}
+oldest name is outside DIR may be skipped too, unless you give --links. It needs no key.`}
 	f := &findFlags{Find: treestat.Find{OnError: sayFailure(cmd)}}
 	cmd.Flags().StringVar(&f.within, "changed-within", "", "only what was written, created or renamed in this `duration`")
 	cmd.Flags().StringVar(&f.minSize, "min-size", "", "only files of at least this `size`")
 	cmd.Flags().StringVar(&f.user, "user", "", "only what belongs to the user with this `name` or uid")
 	cmd.Flags().StringVar(&f.Name, "name", "", "only names that match this `pattern`, such as '*.log'")
 	cmd.Flags().StringVar(&f.Types, "type", "", "only files (f), directories (d) or symbolic links (l)")
+	cmd.Flags().BoolVar(&f.Everywhere, "links", false, "search every directory, to find hard links to files outside DIR")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print a line of JSON for each")
 	cmd.Flags().BoolVarP(&f.null, "null", "0", false, "end each path with NUL and escape nothing, for xargs -0")
 	cmd.MarkFlagsMutuallyExclusive("json", "null")
@@ -52,7 +53,11 @@ oldest name is outside DIR may be skipped too. It needs no key.`}
 		}
 		out := bufio.NewWriter(cmd.OutOrStdout())
 		f.OnFound = func(found treestat.Found) error { return f.print(out, found) }
-		return errors.Join(f.Run(cmd.Context(), directoryOf(args)), out.Flush())
+		err := errors.Join(f.Run(cmd.Context(), directoryOf(args)), out.Flush())
+		if n := f.Skipped(); n > 0 && f.Types != "d" {
+			cmd.PrintErrf("note: %d directories were skipped by their totals, which lack hard links to files elsewhere; --links searches them\n", n)
+		}
+		return err
 	}
 	return cmd
 }

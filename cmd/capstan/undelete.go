@@ -45,7 +45,7 @@ func versionTable(b *strings.Builder, list []history.Version) {
 }
 
 func undeleteCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "undelete PATH", Short: "Bring back deleted files from a snapshot", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "undelete PATH...", Short: "Bring back deleted files from a snapshot", Args: cobra.MinimumNArgs(1),
 		Long: `Brings back PATH or, if it is a directory that exists, what it lacks. It uses the newest snapshot that has
 PATH, of any directory above it. It replaces nothing, skips what was only renamed, and needs no key.
 A time is an age (2d), a time of day (09:30), or a date (2026-03-01, "2026-03-01 09:30").`}
@@ -67,9 +67,15 @@ A time is an age (2d), a time of day (09:30), or a date (2026-03-01, "2026-03-01
 		surviveClosedPipe()
 		printer := &undeletePrinter{out: cmd.OutOrStdout(), asJSON: *asJSON}
 		u.OnItem = printer.item
-		result, err := u.Run(cmd.Context(), args[0])
-		if err == nil || result.Restored+result.Renamed+result.Failures > 0 {
-			printer.totals(result, u.DryRun)
+		for _, path := range args {
+			result, failure := u.Run(cmd.Context(), path)
+			if failure == nil || result.Restored+result.Renamed+result.Failures > 0 {
+				printer.totals(result, u.DryRun)
+			}
+			err = errors.Join(err, failure)
+			if cmd.Context().Err() != nil {
+				return errors.Join(err, cmd.Context().Err())
+			}
 		}
 		return errors.Join(err, printer.err)
 	}
@@ -113,6 +119,12 @@ func (p *undeletePrinter) totals(r history.Result, dryRun bool) {
 		printable.Writef(&b, "%d would be restored", r.Restored)
 	default:
 		printable.Writef(&b, "%d restored (%s)", r.Restored, report.Size(r.Bytes))
+	}
+	if r.LinksNotKept > 0 {
+		printable.Writef(&b, "\n%d files had further hard links, and are separate copies now", r.LinksNotKept)
+	}
+	if r.Fuller.Path != "" {
+		printable.Writef(&b, "\nthe older %s has more entries: to add those, repeat this with --at '%s'", r.Fuller.Path, localTime(r.Fuller.Taken))
 	}
 	_, p.err = fmt.Fprintln(p.out, b.String())
 }

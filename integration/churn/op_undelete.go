@@ -13,7 +13,7 @@ import (
 // meanwhile, since the command chooses among those of all ancestors.
 func undelete(t *turn) error {
 	before := t.home.tree
-	name, err := t.some(before, func(e filetree.Entry) bool { return e.IsFile() && e.Nlink == 1 })
+	name, err := t.some(before, filetree.Entry.IsFile)
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,7 @@ var fileOperations = []operation{
 var operations = slices.Concat(fileOperations, []operation{
 	{"check", 5, rootOnly, oneHome, check},
 	{"remove-tree", 3, rootOnly, oneHome, removeTree},
+	{"purge", 2, rootOnly, oneHome, purge},
 	{"migrate", 1, rootOnly, oneHome, migrate},
 	{"batch", 6, anybody, oneHome, batchRead},
 	{"mapping", 4, ownerOnly, oneHome, storeToMapping},

@@ -33,6 +33,7 @@ func (r *run) copyMissing(past *node, into *target, names []string) {
 	cp := r.newCopy(past, staging, into.path, names)
 	err = cp.Run(r.ctx)
 	r.result.Bytes += cp.Totals().Bytes
+	r.result.LinksNotKept += cp.LinkedOutside
 	r.result.OwnersNotKept += cp.Totals().OwnersNotKept
 	r.result.SettingsHidden = r.result.SettingsHidden || cp.Totals().SettingsHidden
 	if err != nil && !errors.Is(err, treecopy.ErrIncomplete) { // an incomplete copy has only whole files

@@ -85,7 +85,8 @@ func (r *run) check(path string, err error) {
 	r.OnFailure(path, err)
 }
 
-// wasRenamed reports whether an inode of a snapshot still has as many names in the live tree.
+// wasRenamed reports whether an inode of a snapshot lives on under another name. That cannot be told
+// of a file that had several, since links come and go, so its missing name counts as deleted.
 func wasRenamed(past *node) (bool, error) {
 	text, found, err := past.GetXattr(userxattr.LiveLinks)
 	if err == nil && !found {
@@ -95,7 +96,7 @@ func wasRenamed(past *node) (bool, error) {
 		return false, err
 	}
 	links, err := strconv.ParseUint(text, 10, 64)
-	return links > 0 && (past.Kind() == unix.S_IFDIR || links >= uint64(past.Nlink)), err
+	return links > 0 && (past.Kind() == unix.S_IFDIR || past.Nlink == 1), err
 }
 
 // skips reports a renamed entry.

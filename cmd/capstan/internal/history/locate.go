@@ -78,17 +78,17 @@ func isFUSE(dir *node) bool {
 	return unix.Fstatfs(dir.FD, &fs) == nil && fs.Type == unix.FUSE_SUPER_MAGIC
 }
 
-// parent returns the zero value at the root of the mount, and at a directory that the caller may not search.
+// parent returns the zero value at the root of the widest mount, and at a directory that the caller may not search.
 func (a ancestor) parent() ancestor {
 	var st unix.Statx_t
 	err := unix.Statx(a.FD, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, 0, &st)
 	if err != nil || st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 || a.path == "/" {
-		return ancestor{}
+		return a.parentInWiderMount()
 	}
 	parent, err := a.Open("..", unix.O_PATH)
 	if err != nil || parent.Dev != a.Dev {
 		parent.Close()
-		return ancestor{}
+		return a.parentInWiderMount()
 	}
 	return ancestor{parent, filepath.Dir(a.path), append([]string{filepath.Base(a.path)}, a.below...)}
 }

@@ -41,6 +41,8 @@ type Result struct {
 	Failures uint64    `json:"failures"`
 
 	OwnersNotKept uint64 `json:"owners_not_kept,omitempty"` // only root can set them
+	LinksNotKept  uint64 `json:"links_not_kept,omitempty"`  // files that are no longer linked to all their former names
+	Fuller        Fuller `json:"fuller,omitzero"`
 
 	SettingsHidden bool `json:"settings_hidden,omitempty"` // see extras.ErrNotShown
 }
@@ -64,7 +66,11 @@ func (u *Undelete) Run(ctx context.Context, path string) (Result, error) {
 		return Result{}, err
 	}
 	defer p.close()
-	s, past, err := u.choose(ctx, p)
+	all, err := p.snapshots(p.dirs)
+	if err != nil {
+		return Result{}, err
+	}
+	s, past, err := u.choose(ctx, p, all)
 	if err != nil {
 		return Result{}, err
 	}
@@ -75,6 +81,11 @@ func (u *Undelete) Run(ctx context.Context, path string) (Result, error) {
 	}
 	defer live.Close()
 	r := &run{Undelete: u, ctx: ctx, result: Result{From: s.path(), Taken: s.taken}}
+	if u.At.IsZero() && past.Kind() == unix.S_IFDIR {
+		if r.result.Fuller, err = findFuller(past, all[:slices.Index(all, s)]); err != nil {
+			return Result{}, err
+		}
+	}
 	switch {
 	case live != nil && live.Kind() == unix.S_IFDIR && past.Kind() == unix.S_IFDIR:
 		err = r.fillDirectory(past, live, p.path)
@@ -87,6 +98,8 @@ func (u *Undelete) Run(ctx context.Context, path string) (Result, error) {
 	case err != nil:
 	case r.result.Failures > 0:
 		err = fmt.Errorf("%d entries were not restored", r.result.Failures)
+	case live == nil && r.result.Fuller.justBefore:
+		err = fmt.Errorf("%q may be incomplete: the snapshot may have been taken while it was being deleted", p.path)
 	case r.result.OwnersNotKept > 0:
 		err = fmt.Errorf("%d entries are back with your user or group, since only root can give them to others", r.result.OwnersNotKept)
 	case r.result.SettingsHidden:
@@ -95,13 +108,10 @@ func (u *Undelete) Run(ctx context.Context, path string) (Result, error) {
 	return r.result, err
 }
 
-func (u *Undelete) choose(ctx context.Context, p *place) (snapshot, *node, error) {
-	all, err := p.snapshots(p.dirs)
-	if err != nil {
-		return snapshot{}, nil, err
-	}
+func (u *Undelete) choose(ctx context.Context, p *place, all []snapshot) (snapshot, *node, error) {
 	if len(all) == 0 {
-		return snapshot{}, nil, fmt.Errorf("no directory from %q up to %q has a snapshot that you may see", p.dirs[0].path, p.dirs[len(p.dirs)-1].path)
+		return snapshot{}, nil, fmt.Errorf("no directory from %q up to %q has a snapshot that you may see; "+
+			"if only a part of the file system is mounted here, try a mount of the whole", p.dirs[0].path, p.dirs[len(p.dirs)-1].path)
 	}
 	var denied error
 	for _, s := range slices.Backward(all) {

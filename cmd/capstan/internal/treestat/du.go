@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 
@@ -45,26 +46,50 @@ type Du struct {
 	more  bool
 }
 
-// Run goes on after an entry that it cannot read, and then returns the rest with an error.
-func (du *Du) Run(ctx context.Context, path string) (*Largest, error) {
+// Run goes on after an entry that it cannot read, and then returns the rest with an error. Of several
+// paths, each is a row, and their sum is the total.
+func (du *Du) Run(ctx context.Context, paths ...string) (*Largest, error) {
+	total := Usage{Path: "total"}
+	var failures []error
+	for _, path := range paths {
+		u, err := du.runOne(ctx, path)
+		failures = append(failures, err)
+		switch {
+		case ctx.Err() != nil, u.Path == "" && len(paths) == 1:
+			return nil, cmp.Or(err, ctx.Err())
+		case len(paths) == 1:
+			total = u
+		case u.Path != "":
+			du.add(u)
+			total.Bytes += u.Bytes
+			total.Files += u.Files
+		}
+	}
+	du.trim()
+	return &Largest{Total: total, Rows: append([]Usage{}, du.rows...), More: du.more}, errors.Join(failures...)
+}
+
+// runOne adds the rows below a path. It returns the path's own usage, or the zero value.
+func (du *Du) runOne(ctx context.Context, path string) (Usage, error) {
 	top, err := openTop(path)
 	if err != nil {
-		return nil, err
+		if file, statErr := os.Lstat(path); statErr == nil && !file.IsDir() {
+			return Usage{Path: path, Bytes: uint64(file.Size()), Files: 1}, nil
+		}
+		return Usage{}, err
 	}
 	total, err := usageOf(top, "")
-	if errors.Is(err, unix.ENODATA) || errors.Is(err, unix.EOPNOTSUPP) {
-		err = fmt.Errorf("%q is not in a Capstan mount", path)
+	if err == nil && du.Depth > 0 && du.hasRows(top, "") {
+		return total, (&walk{visit: du.visit, onError: du.OnError}).run(ctx, top)
 	}
-	if err != nil || du.Depth == 0 || !du.hasRows(top, "") {
-		top.Close()
-		if err != nil {
-			return nil, err
-		}
-		return &Largest{Total: total, Rows: []Usage{}}, nil
+	top.Close()
+	switch {
+	case errors.Is(err, unix.ENODATA) || errors.Is(err, unix.EOPNOTSUPP):
+		return Usage{}, fmt.Errorf("%q is not in a Capstan mount", path)
+	case err != nil:
+		return Usage{}, fmt.Errorf("%q: %w", path, err)
 	}
-	err = (&walk{visit: du.visit, onError: du.OnError}).run(ctx, top)
-	du.trim()
-	return &Largest{Total: total, Rows: append([]Usage{}, du.rows...), More: du.more}, err
+	return total, nil
 }
 
 func usageOf(d *directory, name string) (u Usage, err error) {

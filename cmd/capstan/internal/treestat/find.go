@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -37,12 +38,15 @@ type Find struct {
 	UID          *uint32
 	Name         string // a pattern of the shell
 	Types        string // letters of kinds
+	// Everywhere skips no directory. Statistics lack the files whose oldest names are outside the tree.
+	Everywhere bool
 
 	// The callbacks are not called concurrently. An error of OnFound ends the search.
 	OnFound func(Found) error
 	OnError func(path string, err error)
 
-	stop context.CancelCauseFunc
+	stop    context.CancelCauseFunc
+	skipped atomic.Uint64
 
 	mu    sync.Mutex
 	links otherNames
@@ -80,6 +84,7 @@ func (f *Find) Run(ctx context.Context, root string) error {
 		return err
 	}
 	w.visit = f.visitOtherNames
+	f.skipped.Store(0) // this walk enters them
 	return w.run(ctx, top)
 }
 
@@ -100,11 +105,17 @@ func (f *Find) rulesOut(d *directory, name string) bool {
 	return true
 }
 
-func (f *Find) prunes() bool { return !f.ChangedSince.IsZero() || f.MinSize > 0 || f.UID != nil }
+func (f *Find) prunes() bool {
+	return !f.Everywhere && (!f.ChangedSince.IsZero() || f.MinSize > 0 || f.UID != nil)
+}
+
+// Skipped counts the directories that Run has ruled out by their statistics.
+func (f *Find) Skipped() uint64 { return f.skipped.Load() }
 
 func (f *Find) visit(d *directory, e treewalk.Entry) (enter bool, _ error) {
 	isDir := e.Kind == unix.S_IFDIR
-	if isDir && f.rulesOut(d, e.Name) {
+	if isDir && f.prunes() && f.rulesOut(d, e.Name) {
+		f.skipped.Add(1)
 		return false, nil
 	}
 	// A file of another name may have further names in the directories that were ruled out.
