@@ -32,7 +32,7 @@ func (r *Rank) Mirrors() []Mirror {
 	if r.snaps.admin == nil {
 		return []Mirror{}
 	}
-	return findMirrors(r.snaps.cover.Table.Rows(0), time.Unix(r.env.Wall.Sec, int64(r.env.Wall.Nsec)))
+	return findMirrors(r.snaps.cover.Table.OfMirrors(), time.Unix(r.env.Wall.Sec, int64(r.env.Wall.Nsec)))
 }
 
 // findMirrors takes the rows oldest first.

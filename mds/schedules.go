@@ -43,8 +43,7 @@ func (r *Rank) Schedules(after wire.Ino) Schedules {
 	if r.snaps.admin == nil {
 		return r.describeSchedules(nil)
 	}
-	roots := slices.Collect(maps.Keys(r.snaps.cover.Table.Schedules))
-	return r.describeSchedules(slices.DeleteFunc(roots, func(root wire.Ino) bool { return root <= after }))
+	return r.describeSchedules(r.snaps.cover.Table.Scheduled(after))
 }
 
 // FailingSchedules lists those whose last attempt has failed.
@@ -52,11 +51,10 @@ func (r *Rank) FailingSchedules() Schedules {
 	if r.snaps.admin == nil {
 		return r.describeSchedules(nil)
 	}
-	return r.describeSchedules(slices.Collect(maps.Keys(r.snaps.admin.Failures())))
+	return r.describeSchedules(slices.Sorted(maps.Keys(r.snaps.admin.Failures())))
 }
 
 func (r *Rank) describeSchedules(roots []wire.Ino) Schedules {
-	slices.Sort(roots)
 	page := Schedules{List: []Schedule{}, Left: max(0, len(roots)-schedulePage)}
 	utc := func(t wire.Time) time.Time { return time.Unix(t.Sec, int64(t.Nsec)).UTC() }
 	for _, root := range roots[:len(roots)-page.Left] {

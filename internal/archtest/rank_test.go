@@ -35,7 +35,8 @@ func init() {
 			below, allowed["mds"] = append(below, pkg), append(allowed["mds"], pkg)
 		}
 	}
-	for pkg, imported := range map[string]string{"mds": "internal/base/mirrorname", "mds/internal/layout": "internal/base/layoutxattr"} {
+	for pkg, imported := range map[string]string{"mds": "internal/base/mirrorname", "mds/internal/snaptable": "internal/base/mirrorname",
+		"mds/internal/layout": "internal/base/layoutxattr"} {
 		allowed[pkg], cores = append(allowed[pkg], imported), append(cores, imported)
 	}
 }

@@ -51,18 +51,24 @@ func (m *Manager) listSchedules(q *request.Request, done reply) {
 	})
 }
 
-// visibleSchedules lists, in order, the roots after the request's cursor. A path may be private, so only
-// root sees the schedules that others have set below the directory.
+// visibleSchedules lists, in order, more than a batch of the roots after the request's cursor, or all.
+// A path may be private, so only root sees the schedules that others have set below the directory.
 func (m *Manager) visibleSchedules(q *request.Request) (roots []wire.Ino) {
 	caller := callerOf(q)
 	squashed := q.UID == 0 && q.Session.Policy.Hides(confine.Inode{Mode: record.ModeDir})
-	for root, s := range m.Table.Schedules {
-		own := caller.IsRoot() || snaptable.HolderOf(s.Terms()) == snaptable.HolderOf(caller)
-		if root > wire.Ino(q.Snap.Other) && (root == q.Snap.Dir || own && !squashed) {
-			roots = append(roots, root)
-		}
+	after := wire.Ino(q.Snap.Other)
+	switch {
+	case squashed:
+	case caller.IsRoot():
+		roots = m.Table.Scheduled(after)
+	default:
+		roots = m.Table.ScheduledBy(snaptable.HolderOf(caller), after)
+	}
+	roots = slices.Clone(roots[:min(len(roots), maxBatch+1)])
+	if _, has := m.Table.Schedules[q.Snap.Dir]; has && q.Snap.Dir > after {
+		roots = append(roots, q.Snap.Dir)
 	}
 	m.Env.Work(len(roots))
 	slices.Sort(roots)
-	return roots
+	return slices.Compact(roots)
 }

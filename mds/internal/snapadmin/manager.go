@@ -5,7 +5,6 @@ package snapadmin
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/agenda"
@@ -140,7 +139,7 @@ func (m *Manager) start() {
 		}
 		m.entered(row)
 	}
-	for _, root := range slices.Sorted(maps.Keys(m.Table.Schedules)) {
+	for _, root := range m.Table.Scheduled(0) {
 		m.plan(root, m.Env.Wall.Sec)
 	}
 	m.Refused("")

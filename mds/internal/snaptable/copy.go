@@ -51,6 +51,7 @@ func (c *Copy) Take(o Object) (*Table, error) {
 	c.table = nil
 	// These change without a new version, so they were not followed.
 	t.Schedules, t.tally.schedules, t.Clones, t.TermsFrom = nil, nil, nil, 0
+	t.tally.scheduled = nil
 	if o.RowsOnly {
 		return t, nil
 	}

@@ -156,13 +156,16 @@ func (t *Table) SetSchedule(s wire.SnapSchedule) {
 		t.Schedules = map[wire.Ino]wire.SnapSchedule{}
 	}
 	if old, exists := t.Schedules[s.Root]; exists {
-		add(&t.tally.schedules, HolderOf(old.Terms()), -1)
+		t.tally.setHolder(old, -1)
 		delete(t.Schedules, s.Root)
 	}
-	if s.EverySeconds != 0 {
-		add(&t.tally.schedules, HolderOf(s.Terms()), +1)
-		t.Schedules[s.Root] = s
+	if s.EverySeconds == 0 {
+		t.tally.scheduled = t.tally.scheduled.with(s.Root, -1)
+		return
 	}
+	t.tally.scheduled = t.tally.scheduled.with(s.Root, +1)
+	t.tally.setHolder(s, +1)
+	t.Schedules[s.Root] = s
 }
 
 // SetClones replaces those of a snapshot, if it exists.
