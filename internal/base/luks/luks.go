@@ -112,7 +112,16 @@ func Open(ctx context.Context, device, name string, passphrase []byte) error {
 	if err := Close(ctx, name); err != nil {
 		return err
 	}
-	return run(cryptsetup(ctx, passphrase, "open", "--type=luks2", device, name))
+	open := func(path string) error { return run(cryptsetup(ctx, passphrase, "open", "--type=luks2", path, name)) }
+	refusal := open(device)
+	if refusal == nil {
+		return nil
+	}
+	view, err := wholePagesOf(device)
+	if view == nil {
+		return errors.Join(refusal, err)
+	}
+	return errors.Join(open(view.Name()), view.Close())
 }
 
 // Close removes a mapping, if there is one. It fails if that is in use.

@@ -35,11 +35,14 @@ func Find(flag string) string {
 	return defaultFile()
 }
 
+// ErrLocked says that the configuration of an encrypted server cannot be read yet.
+var ErrLocked = errors.New("encrypted and locked")
+
 // Load reads a file over the defaults.
 func Load(path string) (*Config, error) {
 	b, err := smallfile.Read(path, maxFileMiB)
 	if errors.Is(err, fs.ErrNotExist) && isLocked(path) {
-		return nil, fmt.Errorf("%s is encrypted and locked: start the server, or run `capstan encryption unlock %s`", path, filepath.Dir(path))
+		return nil, fmt.Errorf("%s is %w: start the server, or run `capstan encryption unlock %s`", path, ErrLocked, filepath.Dir(path))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("no configuration at %s: name one with --conf FILE or $CAPSTAN_CONF (`capstan init`, `join` and `dev up` write capstan.conf in their --dir); %s", path, needsKey)

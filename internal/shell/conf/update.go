@@ -21,7 +21,7 @@ const ServerDir = "/var/lib/capstan"
 // defaultFile is SystemFile, or the file of this host's server if only that exists.
 func defaultFile() string {
 	for _, path := range []string{SystemFile, filepath.Join(ServerDir, "capstan.conf")} {
-		if _, err := os.Stat(path); err == nil {
+		if _, err := os.Stat(path); err == nil || isLocked(path) {
 			return path
 		}
 	}

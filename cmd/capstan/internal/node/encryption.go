@@ -131,7 +131,10 @@ func (s *server) destroyKey(dir, daemon string) error {
 	if meta.Name != daemon || meta.Cluster != s.env.Conf.Cluster.String() || !encryption.HasKey(dir) {
 		return nil
 	}
-	if err := encryption.Destroy(dir); err != nil {
+	if err := encryption.Destroy(dir); errors.Is(err, encryption.ErrStillReadable) {
+		s.env.Log.Error().Err(err).Msgf("the data of the retired %s is not destroyed", daemon)
+		return nil
+	} else if err != nil {
 		return fmt.Errorf("destroy the key of %s: %w", daemon, err)
 	}
 	s.env.Log.Warn().Str("dir", dir).Msgf("destroyed the key of the retired %s", daemon)

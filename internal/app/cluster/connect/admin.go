@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,7 +45,7 @@ func (e *Env) Admin(ctx context.Context, dir string) *adminc.Client {
 // cannot be asked, and is returned if dir has no daemons.
 func LocalAdmin(dir string, noConf error) (*adminc.Client, error) {
 	c := localAdmin(dir, wire.UUID{})
-	if len(c.Sockets) == 0 {
+	if len(c.Sockets) == 0 || errors.Is(noConf, conf.ErrLocked) { // then the sockets are from before a reboot
 		return nil, noConf
 	}
 	c.Maps = func() adminc.Maps { return adminc.Maps{Err: noConf} }

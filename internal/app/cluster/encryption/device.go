@@ -22,6 +22,9 @@ import (
 const (
 	deviceFile   = "device.json"
 	deviceFormat = 1
+	// siteDeviceFile is empty, and says that the site's own dm-crypt protects the raw disk. The store
+	// cannot tell that while it is locked.
+	siteDeviceFile = "device.site"
 
 	// subsystemPrefix and the cluster's UUID mark a volume as ours. Its label is the OSD's name.
 	subsystemPrefix = "capstan-"
@@ -134,10 +137,13 @@ func (s *Store) needsVolume(path string) (bool, error) {
 	if path == "" || !s.wanted() {
 		return false, nil
 	}
+	method, err := methodOf(path) // a store that has data finds a renamed disk by itself
+	if marker := filepath.Join(s.dir, siteDeviceFile); err == nil && method == DMCrypt && !exists(marker) {
+		return false, atomicfile.Write(marker, nil, 0o600)
+	}
 	if blank, err := isBlank(s.inner); err != nil || !blank {
 		return false, err
 	}
-	method, err := methodOf(path)
 	return method == None, err
 }
 

@@ -2,6 +2,7 @@ package encryption
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -86,6 +87,24 @@ func TestTheDraftOfAKilledRotationIsOverwritten(t *testing.T) {
 		must(t, draft.Close())
 		if len(bytes.Trim(content, "\x00")) > 0 || exists(draft.Name()) {
 			t.Errorf("step %d leaves the draft", i)
+		}
+	}
+}
+
+func TestDestroyAdmitsThatItsKeyDidNotProtectTheData(t *testing.T) {
+	for name, arrange := range map[string]func(*scene){
+		"a store that relies on what is below": func(s *scene) {
+			must(s.t, os.RemoveAll(s.data.File(storeDir)))
+			s.write(storeDir, "readable")
+		},
+		"a raw disk that does": func(s *scene) { must(s.t, os.WriteFile(s.data.File(siteDeviceFile), nil, 0o600)) },
+	} {
+		s := newScene(t)
+		s.open()
+		arrange(s)
+		s.data.Close()
+		if err := Destroy(s.data.Path); !errors.Is(err, ErrStillReadable) || HasKey(s.data.Path) {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -149,6 +149,7 @@ func UnlockStore(ctx context.Context, dir string, source func() (secret.Source, 
 
 // Destroy makes the data of a stopped OSD or monitor unreadable, by overwriting its key. Then it
 // empties the directory and blanks a raw disk, so that both can be used again. It can be repeated.
+// After all that, it returns ErrStillReadable if the key did not protect all the data.
 func Destroy(dir string) (err error) {
 	p := storePlace(dir)
 	lock, err := datadir.Lock(dir)
@@ -162,6 +163,10 @@ func Destroy(dir string) (err error) {
 	}
 	if !HasKey(dir) {
 		return fmt.Errorf("%s has no key: it is not encrypted", dir)
+	}
+	covered, err := p.keyCoversData()
+	if err != nil {
+		return err
 	}
 	if err := errors.Join(eachDraft(dir, overwritePath), overwritePath(p.keyPath())); err != nil {
 		return err
@@ -179,7 +184,26 @@ func Destroy(dir string) (err error) {
 	if err := empty(dir, KeyFile, datadir.MetaFile); err != nil {
 		return err
 	}
-	return errors.Join(empty(dir, datadir.MetaFile), empty(dir))
+	if err := errors.Join(empty(dir, datadir.MetaFile), empty(dir)); err != nil || covered {
+		return err
+	}
+	return fmt.Errorf("%s was emptied, but %w", dir, ErrStillReadable)
+}
+
+// ErrStillReadable says that destroying a key has not made the data unreadable.
+var ErrStillReadable = errors.New("its data was not under Capstan's key, and can still be recovered: " +
+	"erase the disk, or the key of the site's own encryption below it")
+
+// keyCoversData reports whether a store and its raw disk depend on the key file.
+func (p place) keyCoversData() (bool, error) {
+	if exists(filepath.Join(p.dir, siteDeviceFile)) {
+		return false, nil
+	}
+	if !exists(p.inner) { // an interrupted Destroy has removed it
+		method, err := methodOf(p.dir)
+		return method == None, err
+	}
+	return p.hasOwnPolicy()
 }
 
 // empty durably removes the store and the files of a data directory, except those named. Other
