@@ -38,6 +38,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Rank is one metadata rank. It is passive: Step is the only way in.
@@ -162,3 +163,11 @@ func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 
 // State is where the rank is in its life.
 func (r *Rank) State() clustermap.RankState { return r.env.State }
+
+// FSEpoch is that of the FSMap by which the rank works, or 0.
+func (r *Rank) FSEpoch() wire.Epoch {
+	if r.env.FSMap == nil {
+		return 0
+	}
+	return r.env.FSMap.Epoch
+}

@@ -69,6 +69,7 @@ var kinds = map[byte]func() Change{
 	60: func() Change { return &RateEdit{} },
 	61: func() Change { return &LogEvents{} },
 	62: func() Change { return &PGsReopen{} },
+	63: func() Change { return &dataPoolRemove{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

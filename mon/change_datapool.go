@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// DataPoolAdd lets layouts name a pool, and client keys use it. It can then not be removed.
+// DataPoolAdd lets layouts name a pool, and client keys use it.
 type DataPoolAdd struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
@@ -26,3 +26,28 @@ func (c *DataPoolAdd) apply(e *edit) error {
 }
 
 func (*Leader) addDataPool(args []string) (Change, error) { return &DataPoolAdd{Name: args[0]}, nil }
+
+// dataPoolRemove undoes that. Only the tool that asks can know that nothing names the pool.
+type dataPoolRemove struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Name     string
+}
+
+func (c *dataPoolRemove) String() string { return fmt.Sprintf("remove data pool %q", c.Name) }
+
+func (c *dataPoolRemove) apply(e *edit) error {
+	switch pool, ok := poolNamed(e.old.OSD, c.Name); {
+	case !ok:
+		return refuse(ENOENT, "no pool %q", c.Name)
+	case pool.ID == e.old.FS.MetaPool || pool.ID == e.old.FS.DataPool:
+		return refuse(EINVAL, "the file system was made with the pool %q, and always needs it", c.Name)
+	case e.old.FS.IsDataPool(pool.ID):
+		i := slices.Index(e.old.FS.AddedPools, pool.ID)
+		e.fsMap().AddedPools = slices.Concat(e.old.FS.AddedPools[:i], e.old.FS.AddedPools[i+1:])
+	}
+	return nil
+}
+
+func (*Leader) removeDataPool(args []string) (Change, error) {
+	return &dataPoolRemove{Name: args[0]}, nil
+}

@@ -166,6 +166,7 @@ var verbs = []verb{
 	}},
 	{"fs allow-snapshots", "", 0, 0, (*Leader).allowSnapshots},
 	{"fs add-data-pool", "NAME", 1, 1, (*Leader).addDataPool},
+	{"fs rm-data-pool", "NAME", 1, 1, (*Leader).removeDataPool},
 	{"fs set ranks", "N", 1, 1, (*Leader).setRanks},
 	{"pg give-up", "PG OSD UUID", 3, 3, func(l *Leader, a []string) (Change, error) {
 		m := l.state.OSD

@@ -92,6 +92,7 @@ var exampleArgs = map[string]string{
 	"auth require":     "",
 	"auth revoke":      "web",
 	"auth token":       "--client --ttl 1h",
+	"fs rm-data-pool":  "fast",
 	"fs add-data-pool": "fast",
 	"copy":             "/old/projects /mnt/a/projects --verify",
 	"mirror":           "/mnt/a/home /mnt/backup/home --every 5m",

@@ -70,7 +70,7 @@ func root() *cobra.Command {
 	pg.AddCommand(pgQueryCmd())
 	pg.AddCommand(reviveCmds()...)
 	fs := monWords("fs", "Manage metadata ranks", fsWords)
-	fs.AddCommand(subtreesCmd())
+	fs.AddCommand(subtreesCmd(), rmDataPoolCmd())
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
 	group("setup", "Set up a cluster:", initCmd(), joinCmd(), serverCmd())
 	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), lostCmd(), copyCmd(), duCmd(), findCmd(), undeleteCmd(),

@@ -36,6 +36,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		st := map[string]any{"name": d.cfg.Name, "addr": d.self.Addr, "instance": d.self.Instance.String(), "rank": d.num,
 			"state": d.state.String(), "lease_ms": (d.lease.Load() - now()) / 1e6, "shell": d.stats}
 		if d.rank != nil {
+			st["fs_epoch"] = d.rank.FSEpoch()
 			st["core"] = d.rank.Counts()
 			st["memory"] = d.rank.Memory()
 			st["recovery"] = d.rank.RecoveryEstimate()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -59,6 +60,9 @@ func removable(om *clustermap.OSDMap, fm *clustermap.FSMap, name string) (cluste
 	for id, p := range om.Pools {
 		if p.Name != name {
 			continue
+		}
+		if slices.Contains(fm.AddedPools, id) {
+			return p, fmt.Errorf("pool %q has the data of the file system: it cannot be removed before `capstan fs rm-data-pool`", name)
 		}
 		if use := fm.UseOf(id); use != "" {
 			return p, fmt.Errorf("pool %q has the %s of the file system: it cannot be removed", name, use)
