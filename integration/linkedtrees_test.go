@@ -21,4 +21,10 @@ func TestUserToolsOnLinkedAndHalfDeletedTrees(t *testing.T) {
 
 	const throughBindMount = `unshare --mount sh -ec 'mount --bind . "$1"; cd "$1"; rm x; capstan undelete x' - "$2"; test -f x`
 	sh(t, u.home, u.script(throughBindMount), u.home, t.TempDir())
+
+	u.c.Must("volume", "adopt", "home", "/home/u")
+	key := t.TempDir() + "/key"
+	u.c.Must("volume", "key", "home", "--out", key)
+	pod := u.c.Mount("--conf", key)
+	sh(t, pod, u.script(`mkdir .snap/own; rm cache/lib/1; capstan undelete cache; test -f cache/lib/1`), pod)
 }
