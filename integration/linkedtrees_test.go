@@ -26,5 +26,6 @@ func TestUserToolsOnLinkedAndHalfDeletedTrees(t *testing.T) {
 	key := t.TempDir() + "/key"
 	u.c.Must("volume", "key", "home", "--out", key)
 	pod := u.c.Mount("--conf", key)
-	sh(t, pod, u.script(`mkdir .snap/own; rm cache/lib/1; capstan undelete cache; test -f cache/lib/1`), pod)
+	u.does(`mkdir .snap/own`)
+	sh(t, pod, u.script(`rm cache/lib/1; capstan undelete cache; test -f cache/lib/1`), pod)
 }
