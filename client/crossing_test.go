@@ -26,8 +26,7 @@ func TestGrantThatCrossesAFlushKeepsTheSize(t *testing.T) {
 		in := c.applyStat(0, stat(caps.FileCache|caps.FileBuffer, 1))
 		in.Ref()
 		in.Attr.Size, in.Attr.Mtime = 200, wire.Time{Sec: 2}
-		in.Dirty.Include(wire.SetSize)
-		in.MarkDirty()
+		in.MarkDirty(wire.SetSize)
 		c.caps.EndWriting(in)
 
 		c.caps.OnCap(stopped, c.sessions.With(0), &wire.CapGrant{Op: wire.CapGrantOp, Stat: *stat(caps.FileMask, 2)})
@@ -54,8 +53,7 @@ func TestSoleWriterWithoutASizeCanStat(t *testing.T) {
 		c.stop()
 		in := c.applyStat(0, stat(1, wire.MaskAll))
 		in.Ref()
-		in.Cap.Relinquish(caps.FileMask)
-		c.caps.Revoke(in)
+		c.caps.Relinquish(in, caps.FileMask)
 		c.applyStat(0, stat(2, hidden))
 		c.resume()
 

@@ -7,11 +7,13 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/invariant"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 func TestMain(m *testing.M) {
 	lock.Check()
+	invariant.Enable()
 	m.Run()
 }
 

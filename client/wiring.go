@@ -100,7 +100,13 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	c.sessions, c.inodes, c.requests, c.caps, c.store, c.data = sessions, inodes, requests, caps, store, data
 	c.quotas, c.changes, c.permit, c.atimes, c.trim.Prefetch = quotas, changes, permit, atimes, c.walk
 
-	env.Wrong, env.BeforeWait, env.AfterUnlock = cfg.Wrong, sessions.BeforeWait, func() { sessions.Flush(); data.Send() }
+	env.Wrong = cfg.Wrong
+	env.BeforeWait = sessions.BeforeWait
+	// Messages and object writes are queued under the locks, and leave here.
+	env.AfterUnlock = func() {
+		sessions.Flush()
+		data.Send()
+	}
 	sessions.Cache, inodes.Unused = &dispatcher{c.recovery, c}, c.trim.Unused
 	sessions.Status = status{c}
 	requests.Replies, requests.HeardAt, replies.Delegated = replies, caps.HeardAt, changes.Granted
@@ -110,6 +116,8 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 		c.walk.Dormant = &dormant.Caps{Live: caps, Limit: max(cfg.ReadAheadMax, readahead.MaxBytes)}
 		c.trim.Releasing, sessions.Optional = c.walk.Dormant.Retire, wire.ClientDiskCache
 	}
+	inodes.AddChecks(caps.Check, data.Check, inlines.Check, ahead.Check, changes.Check, c.walk.Check,
+		c.walk.Dormant.Check, c.recovery.Check)
 	c.useKernel(noKernel{c.files})
 	c.seedBugs()
 	c.dialObjects()

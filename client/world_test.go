@@ -16,7 +16,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/internal/testkit/scene"
 	"github.com/capstan-fs/capstan/sim/objects"
@@ -124,7 +123,7 @@ func (w *world) Do(cmd scene.Command) (out []string, err error) {
 	}()
 	w.command(cmd)
 	synctest.Wait()
-	w.c.checkCaps()
+	w.c.checkInvariants()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// When an upcall's goroutine gets to run is nobody's promise: results come last.
@@ -135,19 +134,10 @@ func (w *world) Do(cmd scene.Command) (out []string, err error) {
 	return out, nil
 }
 
-// checkCaps panics if what is counted as held is not what is held.
-func (c *Client) checkCaps() {
+// checkInvariants panics if one is broken, as the end of every exclusive operation does.
+func (c *Client) checkInvariants() {
 	c.stop()
-	defer c.resume()
-	held := map[*session.Session]int64{}
-	for in := range c.inodes.All {
-		if in.Cap.ID() != 0 {
-			held[in.At]++
-		}
-	}
-	for _, s := range c.sessions.All() {
-		must.Holdf(held[s] == s.Caps.Load(), "%d caps of rank %d are held, %d counted", held[s], s.Rank, s.Caps.Load())
-	}
+	c.resume()
 }
 
 // sortUpdates puts runs of updates, or of flights, of several inodes, which a tick sends in the

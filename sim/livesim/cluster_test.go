@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/boottime"
+	"github.com/capstan-fs/capstan/internal/base/invariant"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/mds"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
@@ -31,6 +32,7 @@ import (
 
 func TestMain(m *testing.M) {
 	boottime.UseGoClock()
+	invariant.Enable()
 	os.Exit(m.Run())
 }
 

@@ -68,13 +68,6 @@ func New(budget *Budget, store objio.Granter, ino wire.Ino, layout wire.Layout) 
 // Since is the time of the oldest write for which no flush was begun, or 0.
 func (b *Buffer) Since() int64 { return b.since }
 
-// Age follows Put. It starts the time until the next flush, unless that is running or nothing is unsent.
-func (b *Buffer) Age(now func() int64) {
-	if b.since == 0 && b.Unsent() {
-		b.since = now()
-	}
-}
-
 // Replaces gives a buffer that was refilled from an older one the age of that.
 func (b *Buffer) Replaces(since int64) { b.since = since }
 
@@ -126,8 +119,9 @@ func (b *Buffer) find(index uint64) *Object {
 	return nil
 }
 
-// Put copies a write into the buffer. It calls ripe for each object that should leave now.
-func (b *Buffer) Put(data []byte, off uint64, ripe func(*Object)) {
+// Put copies a write into the buffer. It calls ripe for each object that should leave now. If data stays
+// unsent, it starts the time until the next flush, unless that is running.
+func (b *Buffer) Put(data []byte, off uint64, now func() int64, ripe func(*Object)) {
 	seq, size := b.budget.seq.Add(1), uint64(b.layout.ObjectSize)
 	for s := range objio.Spans(b.layout, extent.At(off, len(data))) {
 		i, found := b.search(s.Index)
@@ -151,6 +145,9 @@ func (b *Buffer) Put(data []byte, off uint64, ripe func(*Object)) {
 			len(ob.dirty) >= scatteredExtents {
 			ripe(ob)
 		}
+	}
+	if b.since == 0 && b.Unsent() {
+		b.since = now()
 	}
 }
 

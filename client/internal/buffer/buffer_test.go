@@ -33,7 +33,7 @@ func TestCountedMemoryCoversTheHeap(t *testing.T) {
 		b, budget := newBuffer()
 		before := heap()
 		for i := range w.writes {
-			b.Put(make([]byte, w.size), i*w.stride, func(*Object) {})
+			b.Put(make([]byte, w.size), i*w.stride, now, func(*Object) {})
 		}
 		if grown := heap() - before; grown > budget.used.Memory+1<<20 {
 			t.Errorf("%s: the heap grew by %d bytes, %d are counted", name, grown, budget.used.Memory)
@@ -49,7 +49,7 @@ func TestScatteredWritesAreSentBeforeTheyNeedManyFlights(t *testing.T) {
 	b, _ := newBuffer()
 	var ripe []uint64
 	for i := range uint64(scatteredExtents) {
-		b.Put(make([]byte, extent.BlockBytes), 2*i*extent.BlockBytes, func(*Object) { ripe = append(ripe, i+1) })
+		b.Put(make([]byte, extent.BlockBytes), 2*i*extent.BlockBytes, now, func(*Object) { ripe = append(ripe, i+1) })
 	}
 	if !slices.Equal(ripe, []uint64{scatteredExtents}) {
 		t.Errorf("write-back began after the writes %v", ripe)

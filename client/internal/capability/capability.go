@@ -185,7 +185,7 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 		gotCaps(in)
 		m.Update(in)
 	case capstate.Revoke:
-		m.Revoke(in)
+		m.revoke(in)
 	}
 }
 

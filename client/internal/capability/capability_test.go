@@ -52,7 +52,9 @@ func TestRevokeTakesItsStepsInOrder(t *testing.T) {
 		in := w.File(7, ct.Sole)
 		in.Wrote(extent.At(0, 100))
 		in.Use.BeginWrite()
-		in.Buffer, kernel.blocked = &buffer.Buffer{}, make(chan struct{})
+		in.Buffer = buffer.New(&buffer.Budget{}, w.Caps.Store.Granter, 7, in.Layout)
+		in.Buffer.Put(make([]byte, 100), 0, w.Env.Now, nil)
+		kernel.blocked = make(chan struct{})
 		w.Grant(in, ct.Shared)
 		ct.Equal(w, "Fw and Fr while the kernel is busy", []bool{in.Holds(caps.FileWr), in.Holds(caps.FileRd)}, []bool{true, false})
 		w.With(in, func(*op.Op) { close(kernel.blocked) })
@@ -111,7 +113,7 @@ func TestFlushedSizeNeverExceedsTheStoredData(t *testing.T) {
 	run(t, func(w *ct.World, _ *above) {
 		in := w.File(7, ct.Sole)
 		in.Buffer = buffer.New(&buffer.Budget{}, w.Caps.Store.Granter, 7, in.Layout)
-		in.Buffer.Put(make([]byte, 60), 40, nil)
+		in.Buffer.Put(make([]byte, 60), 40, w.Env.Now, nil)
 		in.Wrote(extent.At(0, 100))
 		ct.Equal(w, "dirty fields at once", w.Caps.NewUpdate(in).Dirty, 0)
 		w.Pass(time.Second)
@@ -124,6 +126,7 @@ func TestFlushedSizeNeverExceedsTheStoredData(t *testing.T) {
 func TestOwnerChangesOnlyOnceItHasItsCapsBack(t *testing.T) {
 	run(t, func(w *ct.World, _ *above) {
 		other, capped, open := w.Session(1), w.File(7, ct.Shared), w.File(8, caps.Pin)
+		open.Ref()
 		open.Use.Open(capstate.Opens{Read: 1})
 		w.Alone(func(*op.Op) {
 			ct.Equal(w, "believed", []bool{w.Caps.HeardAt(capped, other), w.Caps.HeardAt(open, other)}, []bool{false, true})

@@ -72,9 +72,24 @@ func inUse(in *inode.Inode, leaving caps.Bits, writes bool) bool {
 	return writes && in.Use.Writes() > 0 || leaving.Has(caps.FileRd) && in.Use.Reads() > 0
 }
 
-// Revoke begins to give up the bits that are implemented and not pending.
-func (m *Manager) Revoke(in *inode.Inode) {
+// Relinquish revokes bits although the rank has not asked for them.
+func (m *Manager) Relinquish(in *inode.Inode, bits caps.Bits) {
+	in.Cap.Relinquish(bits)
+	m.revoke(in)
+}
+
+// Surrender revokes and releases the whole cap of an inode that stays cached.
+func (m *Manager) Surrender(in *inode.Inode) {
+	in.Cap.Surrender()
+	m.revoke(in)
+}
+
+// revoke begins to give up the bits that are implemented and not pending.
+func (m *Manager) revoke(in *inode.Inode) {
 	c := &in.Cap
+	if c.Revoking() {
+		return // runRevoke takes them along
+	}
 	leaving := c.Leaving()
 	if m.Env.Wrong.Has(wrong.StaleRead) && leaving&capstate.WriteBits == 0 && c.Pending() != 0 && !in.IsDir() {
 		m.finishRevoke(in)
@@ -180,8 +195,8 @@ func (m *Manager) endCap(in *inode.Inode) {
 	if in.Attr.Nlink == 0 && !in.Use.Opens().Any() {
 		return // nobody will ask for what was written
 	}
-	if in.Dirty.RetakeUnplaced() {
-		in.MarkDirty()
+	if in.Dirty.TakeUnplaced() {
+		in.MarkDirty(wire.SetSize | wire.SetAtime)
 	}
 	if !in.Unflushed() {
 		return

@@ -31,11 +31,12 @@ func (c *Cap) Reissue() {
 	}
 }
 
-// Relinquish treats bits as revoked although the rank has not asked for them. A revoke must follow.
+// Relinquish treats bits as revoked although the rank has not asked for them. It is the first step
+// of capability.Manager.Relinquish.
 func (c *Cap) Relinquish(bits caps.Bits) { c.pending &^= bits }
 
-// Surrender relinquishes the whole cap of an inode that stays cached. A revoke must follow, unless one
-// is in progress.
+// Surrender relinquishes the whole cap of an inode that stays cached. It is the first step of
+// capability.Manager.Surrender.
 func (c *Cap) Surrender() {
 	c.pending = 0
 	c.surrendered = true

@@ -1,6 +1,9 @@
 package capstate
 
-import "github.com/capstan-fs/capstan/caps"
+import (
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/base/must"
+)
 
 // Opens counts open files by what they need.
 type Opens struct{ Read, Write, ReadWrite, Append, Lazy int }
@@ -53,6 +56,7 @@ func (u *Use) BeginRead() { u.reads++ }
 
 // EndRead reports whether it was the last read, for which a revoke may be waiting.
 func (u *Use) EndRead() (last bool) {
+	must.Holdf(u.reads > 0, "a read ends that has not begun")
 	u.reads--
 	return u.reads == 0
 }
@@ -65,6 +69,7 @@ func (u *Use) BeginWrite() { u.writes++ }
 
 // EndWrite reports whether it was the last write, for which a revoke may be waiting.
 func (u *Use) EndWrite() (last bool) {
+	must.Holdf(u.writes > 0, "a write ends that has not begun")
 	u.writes--
 	return u.writes == 0
 }

@@ -30,7 +30,7 @@ func (r *Requests) EndAsync() (last bool) {
 // Attrs counts the setattr and xattr requests in progress.
 func (r *Requests) Attrs() int { return r.attrs }
 
-// BeginAttrs precedes one. EndAttrs must follow.
+// BeginAttrs counts a setattr or xattr request until EndAttrs records its reply.
 func (r *Requests) BeginAttrs() { r.attrs++ }
 
 // EndAttrs follows its reply.
@@ -39,7 +39,7 @@ func (r *Requests) EndAttrs() { r.attrs-- }
 // Truncations counts those for which a caller is waiting.
 func (r *Requests) Truncations() int { return r.truncations }
 
-// BeginTruncate precedes one, before its caps are given up. EndTruncate must follow.
+// BeginTruncate counts a truncation from before its caps are given up until EndTruncate.
 func (r *Requests) BeginTruncate() { r.truncations++ }
 
 // EndTruncate follows when the caller has its answer.

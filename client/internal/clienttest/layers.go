@@ -43,6 +43,7 @@ func (w *World) AddCaps() {
 		Kernel: Nothing{}, Data: noData{}, Cache: Nothing{}, Delegations: Nothing{}, Quotas: Nothing{},
 		Inline: func(*inode.Inode, *wire.InodeStat) {}}
 	w.Requests.HeardAt = w.Caps.HeardAt
+	w.Alone(func(*op.Op) { w.Inodes.AddChecks(w.Caps.Check) })
 }
 
 // AddReplies adds those and Replies.
@@ -61,6 +62,7 @@ func (w *World) AddData() {
 		Files: w.Inodes.NewSet(), Budget: buffer.Budget{Max: 64 << 20}}
 	w.Caps.Data, w.Caps.Inline, w.Replies.Created = w.Data, w.Data.Inline.Apply, w.Data.Created
 	w.Alone(func(*op.Op) { w.Env.AfterUnlock = func() { w.Sessions.Flush(); w.Data.Send() } })
+	w.Alone(func(*op.Op) { w.Inodes.AddChecks(w.Data.Check, w.Data.Inline.Check, w.Data.Ahead.Check) })
 }
 
 // AddFiles adds those and Files.

@@ -1,6 +1,6 @@
 // Package clienttest surrounds a component of the client with what it needs in a test: the components
 // below it, scripted ranks and an object store in memory. A test runs in a synctest bubble, so its
-// clock is virtual, and with the check of the lock order.
+// clock is virtual, and with the checks of the lock order and of the invariants.
 package clienttest
 
 import (
@@ -22,10 +22,14 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/internal/base/invariant"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-func init() { lock.Check() }
+func init() {
+	lock.Check()
+	invariant.Enable()
+}
 
 // Caps of a client that only looks, of a reader, and of a file's only user.
 const (

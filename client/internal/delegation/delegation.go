@@ -125,8 +125,8 @@ func (m *Manager) End(dir *inode.Inode) {
 
 // lose is End while the directory is still in use.
 func (m *Manager) lose(dir *inode.Inode) {
-	dir.Dir.Delegation.Losing()
-	m.End(dir)
+	dir.Dir.Delegation.Lose()
+	m.Dirs.Remove(dir)
 }
 
 // giveBack saves the rank a revoke.
@@ -209,7 +209,7 @@ func (m *Manager) ask(o *op.Op, dir *inode.Inode) error {
 		m.giveBack(dir)
 	} else {
 		dir.Dir.Delegation.Refused()
-		m.lose(dir)
+		m.Dirs.Remove(dir)
 	}
 	return nil
 }

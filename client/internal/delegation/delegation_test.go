@@ -163,7 +163,8 @@ func TestTimesArePredictedOnlyWithNothingUnflushed(t *testing.T) {
 			create, then := s.delegate(), wire.Time{Sec: 5}
 			in := w.Inodes.Get(100)
 			if dirty {
-				in.MarkDirty()
+				in.Cap.Apply(&wire.Cap{ID: in.Cap.ID(), Pending: ct.Sole}, false)
+				in.MarkDirty(0)
 			}
 			x := s.change(wire.Request{Op: wire.OpSetattr, Ino: 100, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: then}})
 			if dirty {

@@ -265,7 +265,6 @@ func newStat(r *wire.Request, dir *inode.Inode, now wire.Time) *wire.InodeStat {
 
 func (m *Manager) unlink(dir, in *inode.Inode, now wire.Time) {
 	dir.PredictEntries(in, -1, now)
-	in.PredictUnlink()
+	in.PredictUnlink(now)
 	m.Quotas.Join(in, false)
-	in.PredictCtime(now)
 }

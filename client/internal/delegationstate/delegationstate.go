@@ -65,18 +65,22 @@ func (d *Dir) End() bool {
 	return true
 }
 
-// Losing precedes End while the directory is still in use. The next request waits longer if this
+// Lose is End while the directory is still in use. The next request waits longer if this
 // delegation has not paid.
-func (d *Dir) Losing() {
+func (d *Dir) Lose() {
 	if d.ops < worthwhileOps {
 		d.backoff = min(d.backoff+1, maxBackoff)
 	} else {
 		d.backoff /= 2
 	}
+	d.End()
 }
 
-// Refused precedes Losing if the rank has not granted the delegation. The streak begins again.
-func (d *Dir) Refused() { d.ops = 0 }
+// Refused is Lose for a delegation that the rank has not granted. The streak begins again.
+func (d *Dir) Refused() {
+	d.ops = 0
+	d.Lose()
+}
 
 // Wants counts a change without the delegation, and reports whether to ask for it. eager: other
 // delegations are in use, and no other client seems to use this directory.

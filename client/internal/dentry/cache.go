@@ -62,9 +62,7 @@ func (d *Dir) put(name string, ino wire.Ino, gen uint64, lease int64) {
 		switch oldest := l.First(); {
 		case oldest.dir == d:
 			oldest.evict()
-		case oldest.dir.lock.TryLock():
-			oldest.evict()
-			oldest.dir.lock.Unlock()
+		case oldest.dir.lock.Try(oldest.evict):
 		default:
 			l.Remove(oldest)
 			l.Add(oldest)

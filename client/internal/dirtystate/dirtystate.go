@@ -46,13 +46,10 @@ func (d *Attrs) Resent() bool { return d.resent }
 // DataAhead reports whether the OSDs may have data beyond the size that was flushed.
 func (d *Attrs) DataAhead() bool { return d.dataAhead }
 
-// Include adds attributes to the next flush. Mark must follow.
-func (d *Attrs) Include(mask wire.SetMask) { d.mask |= mask }
-
-// Mark records a local change, which always moves mtime and ctime. It reports whether that is the
-// first unsent one, and reads the clock only then.
-func (d *Attrs) Mark(now func() int64) (first bool) {
-	d.mask |= wire.SetMtime | wire.SetCtime
+// Mark records a local change of mtime, ctime and the attributes in also. It reports whether that is
+// the first unsent one, and reads the clock only then.
+func (d *Attrs) Mark(also wire.SetMask, now func() int64) (first bool) {
+	d.mask |= also | wire.SetMtime | wire.SetCtime
 	if d.unsent {
 		return false
 	}
@@ -95,15 +92,11 @@ func (d *Attrs) FlushReplayed() {
 // Placed ends that doubt: the rank has granted caps, or all flushes are durable.
 func (d *Attrs) Placed() { d.unplaced = false }
 
-// RetakeUnplaced follows the end of the cap. If replayed flushes have found no file either, it takes
-// their attributes back and reports true. Mark must then follow.
-func (d *Attrs) RetakeUnplaced() bool {
-	if !d.unplaced {
-		return false
-	}
+// TakeUnplaced reports once, at the end of the cap, that replayed flushes have found no file either.
+func (d *Attrs) TakeUnplaced() bool {
+	unplaced := d.unplaced
 	d.unplaced = false
-	d.mask |= wire.SetSize | wire.SetAtime
-	return true
+	return unplaced
 }
 
 // AwaitCap delays flushes until GotFw or Abandon, because a rank refuses one without a cap.

@@ -223,10 +223,7 @@ func (c *Caps) announce(dir *inode.Inode, name string, in *inode.Inode) {
 		}
 		// The session has lapsed or ended, or the file has left the path of its key.
 		c.Live.Env.Log.Debug().Err(err).Stringer("ino", in.Ino).Msg("the rank has not confirmed a dormant cap")
-		in.Cap.Surrender()
-		if !in.Cap.Revoking() {
-			c.Live.Revoke(in)
-		}
+		c.Live.Surrender(in)
 		dir.Lock(o)
 		if d := c.current(dir); d != nil {
 			c.end(d)

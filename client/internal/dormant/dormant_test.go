@@ -41,6 +41,7 @@ func (s scene) release(ino wire.Ino, name string) {
 		in.Version, in.Embedded = 7, true
 		in.LocateAt(s.dir, name)
 		s.caps.Retire(in)
+		s.Caps.Forget(in)
 		s.Inodes.Remove(in)
 	})
 }

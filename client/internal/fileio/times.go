@@ -28,7 +28,7 @@ func (f *Files) FinishWriting(o *op.Op, h *inode.Handle) error {
 	}
 	h.BecomeReadOnly()
 	if in.Use.Opens().Write == 0 && in.Holds(caps.FileWr) && in.At.IsOpen() && !in.Cap.Revoking() {
-		in.MarkDirty()
+		in.MarkDirty(0)
 		f.Caps.EndWriting(in)
 	}
 	return f.Fsync(o, h, false)

@@ -142,14 +142,7 @@ type Location struct {
 func (in *Inode) Lock(o *op.Op) (mark int) { return o.Lock(&in.lock) }
 
 // Try runs f under in's lock, if that is free.
-func (in *Inode) Try(f func()) bool {
-	if !in.lock.TryLock() {
-		return false
-	}
-	defer in.lock.Unlock()
-	f()
-	return true
-}
+func (in *Inode) Try(f func()) bool { return in.lock.Try(f) }
 
 // Go runs f in the background, with in locked and referenced.
 func (in *Inode) Go(what string, f func(*op.Op)) {

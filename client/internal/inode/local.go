@@ -12,15 +12,16 @@ import (
 // SetTimesLocally applies a setattr of times under Fx. The next flush carries it.
 func (in *Inode) SetTimesLocally(set wire.SetMask, to wire.SetAttr, now wire.Time) {
 	a := &in.Attr
+	var also wire.SetMask
 	if atime, _ := in.setTimes(set, to, now); atime {
-		in.Dirty.Include(wire.SetAtime)
+		also = wire.SetAtime
 	}
 	a.Ctime = wire.MaxTime(a.Ctime, now)
 	if set&wire.SetCtime != 0 {
 		a.Ctime = wire.MaxTime(a.Ctime, to.Ctime)
 	}
 	in.TimeSeq++
-	in.MarkDirty()
+	in.MarkDirty(also)
 	in.SaveSetAttrs()
 }
 
@@ -53,8 +54,7 @@ func (in *Inode) Reapply(old wire.Attr, set wire.SetMask, timeSeq uint32) {
 	a.Sparse = a.Sparse || old.Sparse
 	a.Mtime, a.Atime = old.Mtime, old.Atime
 	in.TimeSeq = max(in.TimeSeq, timeSeq) + 1
-	in.Dirty.Include(set | wire.SetSize)
-	in.MarkDirty()
+	in.MarkDirty(set | wire.SetSize)
 	in.SaveSetAttrs()
 }
 
@@ -87,11 +87,12 @@ func (in *Inode) PredictLink(now wire.Time) {
 	in.PredictCtime(now)
 }
 
-// PredictUnlink removes the only name. PredictCtime must follow.
-func (in *Inode) PredictUnlink() {
+// PredictUnlink removes the only name.
+func (in *Inode) PredictUnlink(now wire.Time) {
 	in.Attr.Nlink = 0
 	in.Embedded = false
 	in.Quota.Unlink()
+	in.PredictCtime(now)
 }
 
 // PredictCtime ends each prediction, and mirrors its result.

@@ -177,12 +177,13 @@ func (in *Inode) Wrote(r extent.Range) {
 	if r.Off > in.Attr.Size {
 		in.MarkSparse()
 	}
+	var grown wire.SetMask
 	if r.End > in.Attr.Size {
 		in.Attr.Size = r.End
-		in.Dirty.Include(wire.SetSize)
+		grown = wire.SetSize
 	}
 	in.touch(wire.TimeOf(time.Now()))
-	in.MarkDirty()
+	in.MarkDirty(grown)
 }
 
 // setTimes applies those of a setattr, and reports which it has set.
@@ -202,7 +203,7 @@ func (in *Inode) setTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (ati
 func (in *Inode) MarkSparse() {
 	if !in.Attr.Sparse {
 		in.Attr.Sparse = true
-		in.Dirty.Include(wire.SetSparse)
+		in.MarkDirty(wire.SetSparse)
 	}
 }
 
@@ -216,9 +217,9 @@ func (in *Inode) touch(now wire.Time) {
 	a.Mtime, a.Ctime = wire.MaxTime(a.Mtime, now), wire.MaxTime(a.Ctime, now)
 }
 
-// MarkDirty follows a local change of size or times.
-func (in *Inode) MarkDirty() {
-	if in.Dirty.Mark(in.table.Env.Now) {
+// MarkDirty records a local change of mtime, ctime and the attributes in also.
+func (in *Inode) MarkDirty(also wire.SetMask) {
+	if in.Dirty.Mark(also, in.table.Env.Now) {
 		in.Activate()
 	}
 	in.Save()
@@ -239,7 +240,7 @@ func (in *Inode) ApplyLateTime() {
 		a.Mtime = wire.MaxTime(a.Mtime, late)
 	}
 	a.Ctime = wire.MaxTime(a.Ctime, late)
-	in.MarkDirty()
+	in.MarkDirty(0)
 }
 
 // Wanted returns the caps that the open files need.

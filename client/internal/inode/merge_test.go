@@ -30,7 +30,7 @@ func TestATruncationIsHeardOfWithW(t *testing.T) {
 		t.Errorf("with w: truncation %d, size %d", in.TruncSeq, in.Attr.Size)
 	}
 	in.Attr.Size = 11
-	in.MarkDirty()
+	in.MarkDirty(0)
 	stat(2, 5, 0, caps.FileWr)
 	if in.Attr.Size != 11 {
 		t.Errorf("the same truncation again: size %d", in.Attr.Size)

@@ -134,10 +134,11 @@ func (in *Inode) unlist() {
 func (l *List) Evict(drop func(*Inode)) bool {
 	l.mu.Lock()
 	for in, tries := l.inodes.First(), 0; in != nil && tries < 8; in, tries = in.Next(), tries+1 {
-		if in.lock.TryLock() {
+		dropped := in.Try(func() {
 			l.mu.Unlock()
-			defer in.lock.Unlock()
 			drop(in)
+		})
+		if dropped {
 			return true
 		}
 	}

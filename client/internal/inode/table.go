@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/client/internal/ticket"
+	"github.com/capstan-fs/capstan/internal/base/invariant"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -72,6 +73,9 @@ type Table struct {
 	count    atomic.Int64
 	sets     []*Set
 	dentries dentry.Cache
+
+	checks      []func(*invariant.Report)
+	checkCredit int // inodes that the next check may visit
 }
 
 // NewTable returns an empty one.
@@ -79,6 +83,9 @@ func NewTable(env *op.Env, sessions *session.Set) *Table {
 	t := &Table{Env: env, Sessions: sessions, Unused: func(*Inode) {}}
 	t.Active, t.Timed = t.NewSet(), t.NewSet()
 	t.QuotaGen.Store(1)
+	if invariant.Enabled() {
+		env.CheckAtUnlock(t.enforce)
+	}
 	return t
 }
 
@@ -122,6 +129,9 @@ func (t *Table) Ensure(ino wire.Ino) *Inode {
 func (t *Table) newInode(ino wire.Ino) *Inode {
 	in := &Inode{Ino: ino, table: t, At: t.Sessions.With(0)}
 	in.lock.Init()
+	if invariant.Enabled() {
+		in.lock.CheckAtUnlock(in.enforce)
+	}
 	return in
 }
 

@@ -64,18 +64,18 @@ func (k *State[Dir]) Ref() {
 // RefStale is Ref for a seeded bug, whose reply repeats old attributes.
 func (k *State[Dir]) RefStale() { k.lookups++ }
 
-// Unref takes back n references, and reports whether none is left. Forgotten must then follow.
+// Unref takes back n references, and reports whether none is left. The kernel has then evicted the
+// inode, with its attributes and pages.
 func (k *State[Dir]) Unref(n uint64) (last bool) {
 	k.lookups -= min(n, k.lookups)
-	return k.lookups == 0
-}
-
-// Forgotten records that the kernel has evicted the inode, with its attributes and pages.
-func (k *State[Dir]) Forgotten() {
+	if k.lookups > 0 {
+		return false
+	}
 	k.known = false
 	k.shownBy = nil
 	k.attrsUntil = 0
 	k.pages, k.oldPages = false, false
+	return true
 }
 
 // Disown takes back the references of lookups that the client has made for itself.

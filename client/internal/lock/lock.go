@@ -3,7 +3,7 @@
 //  1. Mount. Every operation holds it, almost always shared. What concerns all inodes at once, such
 //     as a reconnect or an eviction, holds it exclusively and then needs no inode's lock. So state
 //     that only an exclusive holder changes can be read by every operation.
-//  2. Inode, in the order of their creation. Stack keeps that order. TryLock is allowed at any time.
+//  2. Inode, in the order of their creation. Stack keeps that order. Try is allowed at any time.
 //  3. Component: state that a component must change in one step with a message that it queues.
 //  4. Leaf: a queue, list or counter. No other lock is taken under it.
 //
@@ -19,12 +19,19 @@ import (
 )
 
 // Mount is the lock of the whole client.
-type Mount struct{ rw sync.RWMutex }
+type Mount struct {
+	rw    sync.RWMutex
+	check func()
+}
+
+// CheckAtUnlock makes each exclusive holder call check before it unlocks.
+func (m *Mount) CheckAtUnlock(check func()) { m.check = check }
 
 // Inode is the lock of one inode. It needs Init.
 type Inode struct {
 	mu    sync.Mutex
 	order uint64
+	check func()
 }
 
 var inodesMade atomic.Uint64
@@ -32,11 +39,19 @@ var inodesMade atomic.Uint64
 // Init gives the lock its place in the order.
 func (l *Inode) Init() { l.order = inodesMade.Add(1) }
 
-// TryLock is for a holder of Mount that evicts from another inode. Unlock must follow a success.
-func (l *Inode) TryLock() bool { return l.mu.TryLock() }
+// CheckAtUnlock makes each Stack call check before it unlocks. check must take no lock.
+func (l *Inode) CheckAtUnlock(check func()) { l.check = check }
 
-// Unlock ends TryLock.
-func (l *Inode) Unlock() { l.mu.Unlock() }
+// Try runs f under the lock, if that is free. It is for a holder of Mount that evicts from another inode.
+// It calls no check: an exclusive holder finds the lock of an inode free that it is still changing.
+func (l *Inode) Try(f func()) bool {
+	if !l.mu.TryLock() {
+		return false
+	}
+	defer l.mu.Unlock()
+	f()
+	return true
+}
 
 // Component is a mutex under which only a Leaf is taken.
 type Component struct{ mu sync.Mutex }
@@ -70,6 +85,9 @@ func (s *Stack) Suspend() {
 	leave(mountLevel)
 	s.gaps++
 	if s.exclusive {
+		if s.mount.check != nil {
+			s.mount.check()
+		}
 		s.mount.rw.Unlock()
 		return
 	}
@@ -155,6 +173,9 @@ func (s *Stack) lockInOrder() {
 
 func unlock(inodes []*Inode) {
 	for _, l := range inodes {
+		if l.check != nil {
+			l.check()
+		}
 		l.mu.Unlock()
 	}
 }

@@ -56,6 +56,9 @@ func NewEnv(log zerolog.Logger, now func() int64) *Env {
 		BeforeWait: func(Reason) {}, AfterUnlock: func() {}}
 }
 
+// CheckAtUnlock makes each exclusive operation call check before it unlocks.
+func (e *Env) CheckAtUnlock(check func()) { e.mount.CheckAtUnlock(check) }
+
 // Op is one call of the client, or one piece of its background work. It belongs to one goroutine.
 type Op struct {
 	Caller

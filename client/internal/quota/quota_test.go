@@ -89,6 +89,7 @@ func TestRecallCountsWhatTheRanksCannotSee(t *testing.T) {
 		w.Go(s.in, func(o *op.Op) error { return s.q.Grow(o, &inProgress, s.in, 30) }).Ends(nil)
 		s.in.Attr.Size = 500
 		s.in.Quota.Unlink()
+		s.in.Ref()
 		s.in.Use.Open(capstate.Opens{Write: 1})
 		s.in.Activate()
 		s.recall()

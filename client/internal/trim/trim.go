@@ -119,7 +119,6 @@ func (t *Trimmer) Forget(in *inode.Inode, n uint64) {
 	last := in.Kernel.Unref(n)
 	in.Save()
 	if last {
-		in.Kernel.Forgotten()
 		in.Reconsider()
 	}
 }
@@ -216,9 +215,8 @@ func (t *Trimmer) surrender(in *inode.Inode) bool {
 	t.beforeRelease(in)
 	t.known.Remove(in)
 	t.Idle.Remove(in)
-	in.Cap.Surrender()
 	in.Dirty.Placed()
-	t.Caps.Revoke(in)
+	t.Caps.Surrender(in)
 	if in.Dir != nil {
 		in.Dir.Names.DropUncovered(t.Inodes.Env.Now())
 	}

@@ -107,6 +107,7 @@ func TestFileThatMayBeDeletedLeavesAtOnce(t *testing.T) {
 		"flush in flight": {func(in *inode.Inode) {
 			in.Attr.Nlink = 0
 			in.Dirty.FlushAll()
+			in.At.SendUpdate(&wire.CapUpdate{Ino: in.Ino, Dirty: caps.FileWr}, false)
 		}, false},
 		"still known": {func(in *inode.Inode) { known(in).Attr.Nlink = 0 }, false},
 	} {

@@ -82,8 +82,7 @@ func (w *Writer) Put(in *inode.Inode, data []byte, off uint64) {
 		w.Files.Add(in)
 	}
 	w.outdate(in, extent.At(off, len(data)))
-	in.Buffer.Put(data, off, func(ob *buffer.Object) { w.launch(in, ob) })
-	in.Buffer.Age(w.Env.Now)
+	in.Buffer.Put(data, off, w.Env.Now, func(ob *buffer.Object) { w.launch(in, ob) })
 }
 
 // outdate tells the caches of a write.
@@ -247,8 +246,7 @@ func (w *Writer) emptied(in *inode.Inode) {
 	case in.Use.Turn.Short() && !in.HasLateTime() && !in.ChangingData():
 		// Giving up the caps unasked saves the next appender the rest of the quantum.
 		in.Use.Turn.End()
-		in.Cap.Relinquish(caps.FileMask)
-		w.Caps.Revoke(in)
+		w.Caps.Relinquish(in, caps.FileMask)
 	case in.Dirty.Unsent() && w.Env.Now()-in.Dirty.Since() >= w.Caps.DirtyExpire/2:
 		in.At.SendUpdate(w.Caps.NewUpdate(in), false)
 	}
