@@ -47,7 +47,10 @@ func (j job) String() string { return string(j.suite) + " " + j.name }
 
 // alone reports whether nothing may run beside the job. sync(2) waits for every file system, also
 // for the mounts that other tests have stopped on purpose.
-func (j job) alone() bool { return strings.HasPrefix(j.name, "TestSyncIsDurable") }
+// A mount buffers interleaved records only while it makes eight writes in a turn of a few milliseconds.
+func (j job) alone() bool {
+	return strings.HasPrefix(j.name, "TestSyncIsDurable") || j.name == "TestSharedFileInterleavedRecordsAreBuffered"
+}
 
 // wide reports whether the job runs several clusters or keeps all cores busy for minutes.
 // No two such jobs run at once.
