@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 )
 
 func bits(t testing.TB, s string) Bits {
@@ -160,7 +162,7 @@ func TestStaleSessionsAreGrantedNothing(t *testing.T) {
 // TestB0 plays one cap through random orders of sends and deliveries, replies, releases and
 // re-issues included: what the client uses never exceeds the rank's bound.
 func TestB0TheBoundHolds(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		type down struct {
 			id      uint64
 			seq     uint32

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/capstan-fs/capstan/crush"
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -69,7 +70,7 @@ func TestEncodeIsExactAndStable(t *testing.T) {
 
 // A delta, over any number of changes, gives exactly the newer map.
 func TestDeltaGivesTheNewerMap(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		old := sample(t, 5)
 		m := old.Clone()
 		for range rapid.IntRange(0, 12).Draw(rt, "changes") {

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 )
 
 func cluster(t testing.TB, hosts, perHost int, weight func(id int) uint32) Map {
@@ -141,7 +143,7 @@ func TestMovementIsMinimal(t *testing.T) {
 }
 
 func TestReplicasAreApart(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		hosts, per := rapid.IntRange(1, 9).Draw(rt, "hosts"), rapid.IntRange(1, 3).Draw(rt, "per")
 		m := cluster(t, hosts, per, func(id int) uint32 { return uint32(One/4 + id*One/7) })
 		size := rapid.IntRange(1, 6).Draw(rt, "size")

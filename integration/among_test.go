@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // All storms at once, each in a directory of its own, while three ranks hand these directories, and all that is
@@ -18,7 +19,7 @@ func TestStormOverRanks(t *testing.T) {
 	c := harness.Up(t, harness.Among(3))
 	a, b := c.Mount(), c.Mount()
 	defer recordTrace(t, c).mustBeLegal()
-	seed := uint64(time.Now().UnixNano())
+	seed := seeds.First(t)
 	var all sync.WaitGroup
 	for name, run := range map[string]func(context.Context, storm.Config) (int, error){
 		"sequential": storm.Sequential,

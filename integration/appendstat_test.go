@@ -1,10 +1,11 @@
 package integration
 
 import (
-	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // Hosts append in turn, and the other one stats the file just as the appender stores its buffer.
@@ -13,6 +14,7 @@ func TestSharedFileStatMeetsAFlush(t *testing.T) {
 	h.open("log", os.O_WRONLY|os.O_APPEND)
 	must(t, h.files[0].Close())
 	record := make([]byte, 5000)
+	rng := seeds.Rand(t)
 	for round, end := 0, time.Now().Add(3*time.Second); time.Now().Before(end); round++ {
 		ours, theirs := h.mounts[round%2]+"/log", h.mounts[1-round%2]+"/log"
 		f, err := os.OpenFile(ours, os.O_WRONLY|os.O_APPEND, 0)
@@ -23,7 +25,7 @@ func TestSharedFileStatMeetsAFlush(t *testing.T) {
 		}
 		must(t, f.Close())
 		record = record[:100]
-		time.Sleep(rand.N(time.Millisecond<<(round%3)) * time.Duration(round%5) / 4)
+		time.Sleep(time.Duration(rng.IntN(1000<<(round%3))*(round%5)/4) * time.Microsecond)
 		h.stat(theirs)
 		for range 3 {
 			h.stat(ours)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 func authRefused(t *testing.T, c *harness.Cluster, want string, args ...string) {
@@ -94,7 +95,7 @@ func TestReleasedClusterIsSecuredUnderLoad(t *testing.T) {
 	var load errgroup.Group
 	defer func() { stop(); must(t, load.Wait()) }()
 	load.Go(func() error {
-		_, err := storm.Sequential(ctx, storm.Config{Dirs: dir[:], Seed: 1, Duration: time.Hour, Patience: time.Minute})
+		_, err := storm.Sequential(ctx, storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: time.Minute})
 		return err
 	})
 	for _, p := range c.Procs() {

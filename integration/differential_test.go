@@ -15,13 +15,14 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // Random programs give the same results on two mounts as on ext4.
 //
-//	CAPSTAN_DIFFER_FROM    the first seed (1)
+//	CAPSTAN_SEED           the first seed (1)
 //	CAPSTAN_DIFFER_SCALE   multiplies the number of programs (1)
-//	CAPSTAN_DIFFER_SEED    runs this seed every time, since a race may need several attempts
+//	CAPSTAN_DIFFER_STRIDE  from one seed to the next (1); 0 runs the first every time, for a race
 //	CAPSTAN_DIFFER_SHRINK  seconds to spend on shortening a failing program (10)
 func TestDifferential(t *testing.T) {
 	local := ext4Dir(t)
@@ -68,7 +69,7 @@ func differSetting(t *testing.T, name string, fallback uint64) uint64 {
 
 func runDifferential(t *testing.T, a, b, local string, servers []int, only ...string) {
 	const maxReports = 3 // for each profile
-	from, scale := differSetting(t, "FROM", 1), max(1, differSetting(t, "SCALE", 1))
+	from, scale := seeds.First(t), max(1, differSetting(t, "SCALE", 1))
 	for _, profile := range differ.Profiles {
 		if (len(only) > 0 || profile.OnRequest) && !slices.Contains(only, profile.Name) {
 			continue
@@ -81,7 +82,7 @@ func runDifferential(t *testing.T, a, b, local string, servers []int, only ...st
 			reports := 0
 			for i := range uint64(profile.Programs) * scale {
 				leash.Hold(t, 0, nil)
-				seed := differSetting(t, "SEED", from+i)
+				seed := from + i*differSetting(t, "STRIDE", 1)
 				if err := r.Run(profile, seed); err != nil {
 					t.Errorf("seed %d: %v\nrepeat with: %s", seed, err, differCommand(t, seed))
 					if reports++; reports == maxReports || !errors.Is(err, differ.ErrDiffers) {
@@ -94,7 +95,7 @@ func runDifferential(t *testing.T, a, b, local string, servers []int, only ...st
 }
 
 func differCommand(t *testing.T, seed uint64) string {
-	line := fmt.Sprint("CAPSTAN_DIFFER_SEED=", seed)
+	line := fmt.Sprintf("%s=%d CAPSTAN_DIFFER_STRIDE=0", seeds.Env, seed)
 	for _, name := range []string{"CAPSTAN_BIN", "CAPSTAN_TEST_RANKS", "CAPSTAN_TEST_MODE", "CAPSTAN_FUSE_PROTOCOL"} {
 		if value := os.Getenv(name); value != "" {
 			line += fmt.Sprintf(" %s=%s", name, value)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 func cacheBytes(t *testing.T, c *harness.Cluster, mnt, outcome string) int {
@@ -141,13 +141,14 @@ func TestLongSecondEpochWaitsForNoServer(t *testing.T) {
 	}
 	c.Unmount(writer)
 
+	rng := seeds.Rand(t)
 	// epoch reports whether it has met the limits.
 	epoch := func(mnt string, leastWoken int) bool {
 		count := func() [3]int {
 			return [3]int{rankWaits(t, c, mnt), mountCounter(t, c, mnt, "objecter_ops_total"), mountCounter(t, c, mnt, "mount_woken_caps_total")}
 		}
 		before := count()
-		for _, i := range rand.Perm(files) {
+		for _, i := range rng.Perm(files) {
 			wantContents(t, path(mnt, i), treeFile(i))
 		}
 		after := count()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -30,7 +29,7 @@ func mustExec(t *testing.T, program string, args ...string) string {
 func diskImage(t *testing.T, mib int64) string {
 	path := filepath.Join(t.TempDir(), "disk")
 	must(t, os.WriteFile(path, nil, 0o600))
-	must(t, os.Truncate(path, mib<<20+(1+rand.Int64N(255))*4096))
+	must(t, os.Truncate(path, mib<<20+(1+int64(lstatOf(t, path).Ino%255))*4096))
 	return path
 }
 

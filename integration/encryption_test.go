@@ -24,6 +24,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/monbackup"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 const stateDir = "$PWD/var/lib/capstan"
@@ -334,9 +335,9 @@ func TestConversionWhileAClientWrites(t *testing.T) {
 		sleep 0.2
 	done' &`)
 
-	seed := uint64(site.Number(t, "SEED", int(time.Now().Unix())))
+	seed := seeds.First(t)
 	victim, repair := site.Conversion.Inject(site.Injector{Cluster: c, Rand: rand.New(rand.NewPCG(seed, 0))})
-	t.Logf("SEED=%d: %s lost power", seed, victim)
+	t.Logf("seed %d: %s lost power", seed, victim)
 	repair()
 
 	client.Must("touch stop")

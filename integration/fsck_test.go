@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // fsck beside a rank under load calls no race an error; a dead rank's journal, not flushed, is
@@ -23,7 +24,7 @@ func TestFsckBesideAStormAndAfterADeath(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, name := range []string{"seq", "names"} {
 		mkdir(t, filepath.Join(a, name))
-		cfg := storm.Config{Dirs: []string{filepath.Join(a, name), filepath.Join(b, name)}, Seed: uint64(time.Now().UnixNano()) + uint64(i), Duration: time.Hour, Patience: time.Minute}
+		cfg := storm.Config{Dirs: []string{filepath.Join(a, name), filepath.Join(b, name)}, Seed: seeds.First(t) + uint64(i), Duration: time.Hour, Patience: time.Minute}
 		wg.Add(1)
 		go func() {
 			defer wg.Done()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 func envInt(name string, def int) int {
@@ -25,13 +26,13 @@ func envInt(name string, def int) int {
 
 // TestHammer runs many seeds of the storms side by side in one cluster:
 //
-//	CAPSTAN_SEEDS=400 CAPSTAN_SEED0=1 CAPSTAN_STORM=seq,names,blocks,appends CAPSTAN_MOUNTS=2 \
+//	CAPSTAN_SEEDS=400 CAPSTAN_SEED=1 CAPSTAN_STORM=seq,names,blocks,appends CAPSTAN_MOUNTS=2 \
 //	  CAPSTAN_LANES=6 go test ./integration -run TestHammer -v -timeout 1h
 //
 // Every difference is reported, and the next seed goes on.
 func TestHammer(t *testing.T) {
-	seeds := envInt("CAPSTAN_SEEDS", 0)
-	if seeds == 0 {
+	count := envInt("CAPSTAN_SEEDS", 0)
+	if count == 0 {
 		t.Skip("runs when CAPSTAN_SEEDS says how many seeds")
 	}
 	c := harness.Up(t, harness.Limit(2*time.Hour))
@@ -43,7 +44,7 @@ func TestHammer(t *testing.T) {
 	if kinds[0] == "" {
 		kinds = []string{"seq"}
 	}
-	first := uint64(envInt("CAPSTAN_SEED0", 1))
+	first := seeds.First(t)
 	var next, steps atomic.Int64
 	var longest atomic.Int64
 	var wg sync.WaitGroup
@@ -53,7 +54,7 @@ func TestHammer(t *testing.T) {
 			defer wg.Done()
 			for {
 				i := next.Add(1) - 1
-				if i >= int64(seeds) {
+				if i >= int64(count) {
 					return
 				}
 				seed := first + uint64(i)
@@ -90,7 +91,7 @@ func TestHammer(t *testing.T) {
 	for {
 		select {
 		case <-done:
-			t.Logf("%d seeds, %d steps or rounds, the longest seed %v", seeds, steps.Load(), time.Duration(longest.Load()))
+			t.Logf("%d seeds, %d steps or rounds, the longest seed %v", count, steps.Load(), time.Duration(longest.Load()))
 			return
 		case <-time.After(30 * time.Second):
 			fmt.Fprintf(os.Stderr, "%s %d seeds begun\n", time.Now().Format("15:04:05"), next.Load())

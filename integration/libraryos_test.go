@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/oslike"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 const libraryUser, libraryGroup, strangeGroup = 1000, 1001, 1002
@@ -46,12 +47,13 @@ func TestLibraryMatchesOS(t *testing.T) {
 	must(t, conf.Chmod(0o644))
 	must(t, conf.Close())
 	must(t, os.WriteFile(conf.Name(), text, 0))
-	seeds := 6
+	count := 6
 	if text := os.Getenv("CAPSTAN_LIBRARY_SEEDS"); text != "" {
-		seeds, err = strconv.Atoi(text)
+		count, err = strconv.Atoi(text)
 		must(t, err)
 	}
-	for seed := range uint64(seeds) {
+	first := seeds.First(t)
+	for seed := first; seed < first+uint64(count); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			root, dir := fmt.Sprint("/", seed), leash.Dir(t, "oracle")
 			must(t, admin.Mkdir(root, 0))

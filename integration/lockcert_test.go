@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/lockcert"
 )
 
@@ -34,6 +35,7 @@ func TestLockcert(t *testing.T) {
 }
 
 func mustConform(t *testing.T, cfg lockcert.Config) {
+	cfg.Seed = seeds.First(t)
 	rep, err := lockcert.Run(context.Background(), cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // sshSite is a coordinator and two hosts with an sshd each. The hosts have process ids and monotonic
@@ -60,11 +61,11 @@ ForceCommand printf 'Welcome to the site\n> '; eval "exec $SSH_ORIGINAL_COMMAND"
 }
 
 // lockcertOverSSH is the command line on the coordinator, where ssh has the site's configuration.
-func lockcertOverSSH(args string) string {
+func lockcertOverSSH(t *testing.T, args string) string {
 	if !strings.Contains(args, "--slice") {
 		args = "--slice 40ms " + args
 	}
-	return "PATH=$PWD/bin:$PATH capstan lockcert --grace 15ms --junit r.xml --html r.html " + args
+	return fmt.Sprintf("PATH=$PWD/bin:$PATH capstan lockcert --seed %d --grace 15ms --junit r.xml --html r.html %s", seeds.First(t), args)
 }
 
 func (s *sshSite) file(name string) string {
@@ -75,7 +76,7 @@ func (s *sshSite) file(name string) string {
 
 func (s *sshSite) run(args string, status int, want ...string) {
 	s.t.Helper()
-	out, err := s.login.Run(lockcertOverSSH(args))
+	out, err := s.login.Run(lockcertOverSSH(s.t, args))
 	if _, missing := os.Stat(filepath.Join(s.login.Dir, "r.xml")); missing != nil {
 		s.t.Fatalf("lockcert %s: %v, and no report: %v\n%s", args, err, missing, out)
 	}
@@ -132,7 +133,7 @@ func TestLockcertOverSSHIsCutShort(t *testing.T) {
 	targets := fmt.Sprintf(" 10.0.0.2:%s 10.0.0.3:%s", dir, dir)
 
 	// Ctrl-C reaches the whole process group, ssh included.
-	job, err := strconv.Atoi(s.login.Must("set -m; " + lockcertOverSSH("--only posix/counter --minutes 5"+targets) + " &"))
+	job, err := strconv.Atoi(s.login.Must("set -m; " + lockcertOverSSH(s.t, "--only posix/counter --minutes 5"+targets) + " &"))
 	must(t, err)
 	within(t, 60, "the run has begun", func() bool { return strings.Contains(s.login.Log(), "across") })
 	must(t, syscall.Kill(-job, syscall.SIGINT))
@@ -142,7 +143,7 @@ func TestLockcertOverSSHIsCutShort(t *testing.T) {
 	}
 
 	// The first host goes silent while its workers hold and await a lock.
-	s.login.Must(lockcertOverSSH("--only flock/failover --host-timeout 3s --disturb 'touch held; until [ -e cut ]; do sleep 0.05; done'"+targets) + " &")
+	s.login.Must(lockcertOverSSH(s.t, "--only flock/failover --host-timeout 3s --disturb 'touch held; until [ -e cut ]; do sleep 0.05; done'"+targets) + " &")
 	within(t, 60, "the lock is held", func() bool { return slices.Contains(strings.Fields(s.login.Must("ls")), "held") })
 	s.nodes[0].Unplug()
 	s.login.Must("touch cut")

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/luks"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 func needLUKS(t *testing.T) {
@@ -138,10 +139,10 @@ func TestPowerLossWhileARawDiskIsConverted(t *testing.T) {
 	}
 	history := disks.Record(finish)
 
-	seed := uint64(site.Number(t, "SEED", int(time.Now().Unix())))
+	seed := seeds.First(t)
 	chance := rand.New(rand.NewPCG(seed, 0))
 	cuts := history.Span(raw)
-	t.Logf("SEED=%d; flushes %d to %d of %v", seed, cuts[0], cuts[len(cuts)-1], history)
+	t.Logf("seed %d; flushes %d to %d of %v", seed, cuts[0], cuts[len(cuts)-1], history)
 	chance.Shuffle(len(cuts), func(i, j int) { cuts[i], cuts[j] = cuts[j], cuts[i] })
 	for _, n := range cuts[:min(len(cuts), site.Number(t, "CAPSTAN_POWER_LOSSES", 2))] {
 		leash.Hold(t, 8*time.Minute, nil)

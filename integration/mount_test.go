@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/posix"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // long reports whether the long set was asked for.
@@ -82,7 +83,7 @@ func TestStormOfTwoMounts(t *testing.T) {
 	a, b := c.Mount(), c.Mount()
 	defer recordTrace(t, c).mustBeLegal()
 	ctx := context.Background()
-	seed := uint64(time.Now().UnixNano())
+	seed := seeds.First(t)
 	cfg := func(sub string, d time.Duration) storm.Config {
 		mkdir(t, filepath.Join(a, sub))
 		return storm.Config{Dirs: []string{filepath.Join(a, sub), filepath.Join(b, sub)}, Seed: seed, Duration: span(d)}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // Two mounts whose kernels trust names whenever that is right, also while the other works in the
@@ -26,13 +27,13 @@ func TestNamesTrusted(t *testing.T) {
 		{"BindMount", namesBindMount},
 		{"Creates", namesCreates},
 		{"StormSequential", func(t *testing.T, a, b string) {
-			seed := uint64(time.Now().UnixNano())
+			seed := seeds.First(t)
 			n, err := storm.Sequential(context.Background(), storm.Config{Dirs: []string{a, b}, Seed: seed, Duration: span(4 * time.Second)})
 			t.Logf("seed %d: %d steps", seed, n)
 			must(t, err)
 		}},
 		{"StormNames", func(t *testing.T, a, b string) {
-			seed := uint64(time.Now().UnixNano())
+			seed := seeds.First(t)
 			n, err := storm.Names(context.Background(), storm.Config{Dirs: []string{a, b}, Seed: seed, Duration: span(4 * time.Second)}, 2)
 			t.Logf("seed %d: %d rounds", seed, n)
 			must(t, err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // Storms go on while daemons are killed and started again, one at a time: every answer is
@@ -20,10 +21,7 @@ func TestStormUnderRestarts(t *testing.T) {
 	c := harness.Up(t, harness.Limit(10*time.Minute))
 	a, b := c.Mount(), c.Mount()
 	ctx, stop := context.WithCancel(context.Background())
-	seed := uint64(time.Now().UnixNano())
-	if s := envInt("CAPSTAN_SEED0", 0); s != 0 {
-		seed = uint64(s)
-	}
+	seed := seeds.First(t)
 	var wg sync.WaitGroup
 	storms := []struct {
 		name string

@@ -3,12 +3,12 @@ package integration
 import (
 	"context"
 	"encoding/json"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -82,7 +82,7 @@ func holdKey(t *testing.T, path string) *keyHolder {
 	h := &keyHolder{}
 	h.net, err = auth.ToolNetwork(msgr.TCP(), cfg, zerolog.Nop())
 	must(t, err)
-	h.self.Instance = auth.IdentityOf(h.net).Bind(wire.Instance{Kind: wire.KindClient, Nonce: rand.Uint64()})
+	h.self.Instance = auth.IdentityOf(h.net).Bind(wire.Instance{Kind: wire.KindClient, Nonce: keyHolders.Add(1)})
 	h.maps, err = monc.Dial(t.Context(), monc.Config{Net: h.net, Addrs: cfg.MonAddrs, Self: h.self, Log: zerolog.Nop()})
 	must(t, err)
 	t.Cleanup(h.maps.Close)
@@ -246,3 +246,6 @@ func checkObjectAccess(t *testing.T, writer, reader *keyHolder) {
 		t.Error("a read-only key may reserve space")
 	}
 }
+
+// keyHolders numbers the instances.
+var keyHolders atomic.Uint64

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,7 +26,7 @@ import (
 // mirror, a restore and a clone must equal their snapshot. The seeds are those of TestDifferential.
 // Odd ones migrate directories. Every fourth uses larger, striped files in an erasure-coded pool, with keys.
 func TestLongSnapshotsMatchExt4(t *testing.T) {
-	from := differSetting(t, "FROM", 1)
+	from := seeds.First(t)
 	for seed := from; seed < from+differSetting(t, "SCALE", 1); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			opts := []harness.Option{harness.Args("--mds-dir-split", "100"), harness.Limit(15 * time.Minute)}

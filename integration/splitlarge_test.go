@@ -2,7 +2,6 @@ package integration
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // A PG too large to split at once becomes four and then eight, under load. An OSD is killed right
@@ -26,8 +26,9 @@ func TestALargePGSplitsInTheBackground(t *testing.T) {
 	want := make([]byte, objects*objectBytes)
 	f, err := os.Create(filepath.Join(large, "f"))
 	must(t, err)
+	rng := seeds.Rand(t)
 	for at := 0; at < len(want); at += objectBytes {
-		want[at], want[at+1] = byte(1+rand.IntN(255)), byte(rand.IntN(256))
+		want[at], want[at+1] = byte(1+rng.IntN(255)), byte(rng.IntN(256))
 		_, err := f.WriteAt(want[at:at+2], int64(at))
 		must(t, err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/mon"
 )
 
@@ -41,7 +42,7 @@ func upgradeUnderLoad(t *testing.T, version string) {
 		dir := mounts.join(name)
 		must(t, os.Mkdir(dir[0], 0o755))
 		g.Go(func() error {
-			steps, err := run(storm.Config{Dirs: dir[:], Seed: 1, Duration: time.Hour, Patience: time.Minute})
+			steps, err := run(storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: time.Minute})
 			t.Logf("%s: %d steps", name, steps)
 			return err
 		})

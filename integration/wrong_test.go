@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/lockcert"
 )
 
@@ -60,6 +61,7 @@ func findBug(t *testing.T, bin string, f *wrong.Info) {
 	}
 	rep, err := lockcert.Run(context.Background(), lockcert.Config{
 		Dirs: []string{c.Mount(), c.Mount()}, Worker: []string{bin, lockcert.Verb}, Only: []string{f.Check},
+		Seed:  seeds.First(t),
 		Slice: 150 * time.Millisecond, Grace: 20 * time.Millisecond, Patience: patience, Minutes: 0.5, Enough: found,
 		Disturb: fmt.Sprintf("%s dev kill --dir %s mds.a && %s dev up --dir %s", bin, c.Dir, bin, c.Dir),
 	})

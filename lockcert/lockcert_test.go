@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // The workers are this test binary, started again.
@@ -99,7 +101,7 @@ func TestTheLocalFileSystemConforms(t *testing.T) {
 		t.Logf("no ext4 in a loop file: %s", why)
 		base = t.TempDir()
 	}
-	rep, err := Run(context.Background(), Config{Dirs: mountsBelow(t, base), Slice: 30 * time.Millisecond, Grace: 10 * time.Millisecond})
+	rep, err := Run(context.Background(), Config{Dirs: mountsBelow(t, base), Seed: nextSeed(t), Slice: 30 * time.Millisecond, Grace: 10 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +141,7 @@ func caught(t *testing.T, f Fault, check string, dirs []string) {
 	if f.Across {
 		patience = 30 * time.Second // on one mount it must pass, on a busy machine too
 	}
-	rep, err := Run(context.Background(), Config{Dirs: slices.Clone(dirs), Only: []string{check}, wrong: f.Name, Seed: seeds.Add(1),
+	rep, err := Run(context.Background(), Config{Dirs: slices.Clone(dirs), Only: []string{check}, wrong: f.Name, Seed: nextSeed(t),
 		Slice: 100 * time.Millisecond, Minutes: 0.3, Grace: 20 * time.Millisecond, Patience: patience})
 	if err != nil {
 		t.Errorf("%s: %v", f.Name, err)
@@ -159,8 +161,10 @@ func caught(t *testing.T, f Fault, check string, dirs []string) {
 	}
 }
 
-// seeds also keep the directories of runs in one file system apart.
-var seeds atomic.Uint64
+var runs atomic.Uint64
+
+// nextSeed differs for each run, which keeps the directories of runs in one file system apart.
+func nextSeed(t *testing.T) uint64 { return seeds.First(t) + runs.Add(1) - 1 }
 
 // No check is there for show: some wrong implementation makes it fail. What is always
 // reported apart differs already on correct kernels; what restarts a server has one to be wrong

@@ -120,7 +120,7 @@ func overRelay(t *testing.T, hosts ...string) (cfg Config, dir string) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	cfg = Config{Launch: self + " relay", RemoteBinary: self, Slice: 30 * time.Millisecond, Grace: 10 * time.Millisecond}
+	cfg = Config{Launch: self + " relay", RemoteBinary: self, Seed: nextSeed(t), Slice: 30 * time.Millisecond, Grace: 10 * time.Millisecond}
 	for _, host := range hosts {
 		cfg.Dirs = append(cfg.Dirs, strings.TrimPrefix(host+":"+dir, ":"))
 	}

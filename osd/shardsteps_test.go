@@ -3,10 +3,10 @@ package osd
 import (
 	"bytes"
 	"hash/crc32"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,8 +25,9 @@ func TestAShardIsAcknowledgedOnlyWithAllItsSteps(t *testing.T) {
 			return sweep
 		}
 		data := make([]byte, 2<<20+100)
+		rng := seeds.Rand(t)
 		for i := range data {
-			data[i] = byte(rand.Uint32())
+			data[i] = byte(rng.Uint32())
 		}
 		ref := wire.ShardRef{Object: "coded", ID: wire.Version{Interval: 2, N: 1}}
 		put := &wire.ShardPut{Seq: 77, Pool: 1, Store: w.stores[1].UUID(), Shard: ref, CRC: crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))}

@@ -34,12 +34,12 @@ func startCrew(w *world, seed uint64) *crew {
 		wk := &worker{world: w, home: h, rng: rand.New(rand.NewPCG(seed, uint64(1+i)))}
 		c.workers = append(c.workers, wk)
 		c.running.Add(1)
-		go c.work(wk, &c.done[i])
+		go c.work(wk, &c.done[i], rand.New(rand.NewPCG(^seed, uint64(i))))
 	}
 	return c
 }
 
-func (c *crew) work(wk *worker, done *atomic.Int64) {
+func (c *crew) work(wk *worker, done *atomic.Int64, rests *rand.Rand) {
 	defer c.running.Add(-1)
 	for !c.halted.Load() {
 		ran, err := wk.operate(wk.choose())
@@ -48,7 +48,7 @@ func (c *crew) work(wk *worker, done *atomic.Int64) {
 		}
 		if ran {
 			done.Add(1)
-			time.Sleep(pace/2 + rand.N(pace))
+			time.Sleep(pace/2 + time.Duration(rests.Int64N(int64(pace))))
 		}
 	}
 }

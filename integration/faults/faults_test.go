@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/internal/absence"
 	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // cycle is one fault and its repair.
@@ -63,36 +64,36 @@ func TestFaults(t *testing.T) {
 	kinds := absence.Chosen(t)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()
-		checkWhy(t, uint64(site.Number(t, "SEED", int(time.Now().Unix()))), site.Chosen(t, site.Faults...))
+		checkWhy(t, seeds.First(t), site.Chosen(t, site.Faults...))
 	})
 	t.Run("snapshots", func(t *testing.T) {
 		t.Parallel()
 		checkSnapshotRules(t)
 	})
-	first, cycles := site.Number(t, "SEED", int(time.Now().Unix())), site.Number(t, "CYCLES", len(kinds))
+	first, cycles := seeds.First(t), site.Number(t, "CYCLES", len(kinds))
 	jobs := min(site.Number(t, "JOBS", 1), cycles)
 	for job := range jobs {
-		seed, cycles := first+job, (cycles+job)/jobs
+		seed, cycles := first+uint64(job), (cycles+job)/jobs
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("to repeat: make faults SEED=%d CYCLES=%d FAULTS='%s'", seed, cycles, only)
-			runCycles(t, uint64(seed), cycles, slices.Clone(kinds), replicated)
+			runCycles(t, seed, cycles, slices.Clone(kinds), replicated)
 		})
 	}
 	t.Run("encrypted", func(t *testing.T) {
 		t.Parallel()
-		runEncrypted(t, uint64(first), slices.Clone(kinds))
+		runEncrypted(t, first, slices.Clone(kinds))
 	})
 	// It runs before the others. Its data pool encodes whatever rests.
 	t.Run("coded", func(t *testing.T) {
 		coded := site.Number(t, "CODED_CYCLES", 3)
 		t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d FAULTS='%s'", first, coded, only)
-		runCycles(t, uint64(first), coded, slices.Clone(kinds), encoded)
+		runCycles(t, first, coded, slices.Clone(kinds), encoded)
 	})
 	t.Run("compressed", func(t *testing.T) {
 		cycles := site.Number(t, "COMPRESSED_CYCLES", 3)
 		t.Logf("to repeat: make faults SEED=%d COMPRESSED_CYCLES=%d FAULTS='%s'", first, cycles, only)
-		runCycles(t, uint64(first), cycles, slices.Clone(kinds), []atRest{compressedCopies, compressedShards}[first/2%2])
+		runCycles(t, first, cycles, slices.Clone(kinds), []atRest{compressedCopies, compressedShards}[first/2%2])
 	})
 }
 

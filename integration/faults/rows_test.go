@@ -3,7 +3,6 @@ package faults
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -178,7 +177,7 @@ func contestFile(b *bench) time.Duration {
 func returnClient(b *bench) time.Duration {
 	w := b.probe(b.clients[0])
 	heal := b.Isolate(b.clients[0].Host)
-	time.Sleep(10*time.Second + rand.N(10*time.Second))
+	time.Sleep(b.upToTwice(10 * time.Second))
 	heal()
 	began := time.Now()
 	w.awaitProgress()

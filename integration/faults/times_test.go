@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // row is a fault whose pause is measured.
@@ -89,6 +90,12 @@ func measure(c *cluster, r row, rounds int) (times []time.Duration) {
 	return times
 }
 
+// upToTwice draws a duration between least and twice that, another one in each round.
+func (b *bench) upToTwice(least time.Duration) time.Duration {
+	rng := rand.New(rand.NewPCG(seeds.First(b.t), uint64(b.n)))
+	return least + time.Duration(rng.Int64N(int64(least)))
+}
+
 // probedFiles is enough to have objects on every primary.
 const probedFiles = 12
 
@@ -122,7 +129,7 @@ func (b *bench) probe(c *client) *workload {
 	})
 	w.awaitProgress()
 	// Faults should not keep step with the daemons' periodic messages.
-	time.Sleep(time.Second + rand.N(time.Second))
+	time.Sleep(b.upToTwice(time.Second))
 	w.longestStep()
 	return w
 }

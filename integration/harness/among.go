@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // Among has the cluster run with n ranks, and a client of its own hand the directories that the test makes
@@ -47,7 +49,7 @@ type mover struct {
 
 // move begins to hand directories around.
 func (c *Cluster) move(ranks int) {
-	seed := uint64(time.Now().UnixNano())
+	seed := seeds.First(c.t)
 	c.t.Logf("directories are handed around among %d ranks, seed %d", ranks, seed)
 	c.mover = &mover{c: c, root: c.Mount("-o", "noatime"), ranks: ranks, rng: rand.New(rand.NewPCG(seed, 0)), stop: make(chan struct{}), done: make(chan struct{})}
 	go c.mover.run()

@@ -26,7 +26,7 @@ func layerOf(pkg string) layer {
 		return shell
 	case under("internal/app/") || under(programPrefix) || pkg == "capstanfs":
 		return app
-	case under("internal/testkit/"):
+	case under("internal/testkit"):
 		return testkit
 	case slices.ContainsFunc(anything, under):
 		return top
@@ -79,7 +79,7 @@ func mayImport(from, to string) bool {
 	oneOf := func(names ...string) bool { return slices.Contains(names, to) }
 	switch {
 	case target == testkit:
-		return strings.HasPrefix(from, "integration/internal/") // only tests use those
+		return source == testkit || strings.HasPrefix(from, "integration/") // only tests use those
 	case source == top || from == "internal/testkit/clustertest": // it assembles a whole cluster
 		return true
 	case target == top:

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 	"github.com/capstan-fs/capstan/wire"
 	"pgregory.net/rapid"
 )
@@ -292,7 +293,7 @@ func nextRank(t *rapid.T, old *Table, epoch wire.Epoch, gone uint64) (*Graph, *T
 }
 
 func TestAgainstANaiveModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		epoch := wire.Epoch(1)
 		g := NewGraph(epoch, 0, 0)
 		f := g.NewTable()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -368,12 +368,7 @@ func TestQuorumStorm(t *testing.T) {
 	if n, err := strconv.Atoi(os.Getenv("CAPSTAN_MON_ROUNDS")); err == nil {
 		rounds = n
 	}
-	seed := uint64(time.Now().UnixNano())
-	if n, err := strconv.ParseUint(os.Getenv("CAPSTAN_SEED"), 10, 64); err == nil {
-		seed = n
-	}
-	t.Logf("repeat the schedule: CAPSTAN_SEED=%d go test -run TestQuorumStorm ./mon/server", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seeds.Rand(t)
 	q := newTrio(t)
 	q.start("a", "b", "c")
 	w := &watcher{seen: map[wire.Epoch]uint64{}}

@@ -107,11 +107,11 @@ func TestAbsences(t *testing.T) {
 }
 
 func TestDrawnAbsences(t *testing.T) {
-	for _, seed := range seeds(t, 2) {
+	for _, seed := range seedList(t, 2) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		a := drawAbsence(rng)
 		if !t.Run(fmt.Sprint(seed, ",", a), func(t *testing.T) { a.run(t, rng) }) {
-			t.Logf("repeat with: CAPSTAN_LOG=info CAPSTAN_SIM_FROM=%d CAPSTAN_SIM_SEEDS=1 go test -run %s ./sim/livesim", seed, t.Name())
+			t.Logf("repeat with: CAPSTAN_LOG=info CAPSTAN_SEED=%d CAPSTAN_SIM_SEEDS=1 go test -run %s ./sim/livesim", seed, t.Name())
 		}
 	}
 }

@@ -13,11 +13,12 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// seeds returns CAPSTAN_SIM_SEEDS seeds, or else n, from CAPSTAN_SIM_FROM on.
-func seeds(t *testing.T, n uint64) (list []uint64) {
+// seedList returns CAPSTAN_SIM_SEEDS seeds, or else n, from CAPSTAN_SEED on.
+func seedList(t *testing.T, n uint64) (list []uint64) {
 	number := func(name string, fallback uint64) uint64 {
 		if os.Getenv(name) == "" {
 			return fallback
@@ -31,16 +32,17 @@ func seeds(t *testing.T, n uint64) (list []uint64) {
 	if os.Getenv("CAPSTAN_SIM_LONG") != "" {
 		n *= 50
 	}
+	first := seeds.First(t)
 	for i := range number("CAPSTAN_SIM_SEEDS", n) {
-		list = append(list, number("CAPSTAN_SIM_FROM", 1)+i)
+		list = append(list, first+i)
 	}
 	return list
 }
 
 func forSeeds(t *testing.T, n uint64, test func(c *cluster, seed uint64)) {
-	for _, seed := range seeds(t, n) {
+	for _, seed := range seedList(t, n) {
 		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, func(c *cluster) { test(c, seed) }) }) {
-			t.Fatalf("repeat with: CAPSTAN_LOG=info CAPSTAN_SIM_FROM=%d CAPSTAN_SIM_SEEDS=1 go test -run %s ./sim/livesim", seed, t.Name())
+			t.Fatalf("repeat with: CAPSTAN_LOG=info CAPSTAN_SEED=%d CAPSTAN_SIM_SEEDS=1 go test -run %s ./sim/livesim", seed, t.Name())
 		}
 	}
 }

@@ -1,10 +1,10 @@
 package mdsim
 
 import (
-	"os"
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/mds"
 )
 
@@ -12,7 +12,7 @@ import (
 // needed: each fault switches one rule off, and the seed named here must find it, and pass without it. When the
 // code has moved it, a search finds another one, which `make sim-seeds` writes into this table.
 func TestSeededFaultsAreCaught(t *testing.T) {
-	limit, from := number(t, "CAPSTAN_SIM_SEEDS", 600), number(t, "CAPSTAN_SIM_SEARCH_FROM", 1)
+	limit, from := number(t, "CAPSTAN_SIM_SEEDS", 600), seeds.First(t)
 	for _, c := range []struct {
 		name  string
 		fault mds.Fault
@@ -57,14 +57,12 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			o := Options{Seed: c.seed, Class: c.class, Faults: c.fault, Wrong: c.wrong}
-			if os.Getenv("CAPSTAN_SIM_SEARCH_FROM") == "" {
-				if err := Run(o); err != nil {
-					t.Logf("caught by seed %d of %s: %.300v", c.seed, c.name, err)
-					if o.Faults, o.Wrong = 0, 0; Run(o) != nil {
-						t.Errorf("but seed %d fails without the fault too", c.seed)
-					}
-					return
+			if err := Run(o); err != nil {
+				t.Logf("caught by seed %d of %s: %.300v", c.seed, c.name, err)
+				if o.Faults, o.Wrong = 0, 0; Run(o) != nil {
+					t.Errorf("but seed %d fails without the fault too", c.seed)
 				}
+				return
 			}
 			for o.Seed = from; o.Seed < from+limit; o.Seed++ {
 				sound := o

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // number reads an environment variable.
@@ -22,24 +24,20 @@ func number(t *testing.T, name string, def uint64) uint64 {
 	return v
 }
 
-// TestRanksKeepTheirPromises is the point of the package. CAPSTAN_SIM_SEED plays one seed,
-// CAPSTAN_SIM_SEEDS so many, from CAPSTAN_SIM_FROM on; CAPSTAN_SIM_CLASS leaves one class of them.
+// TestRanksKeepTheirPromises is the point of the package. With one seed and -v it prints the run.
+// CAPSTAN_SIM_SEEDS plays so many, from CAPSTAN_SEED on; CAPSTAN_SIM_CLASS leaves one class of them.
 func TestRanksKeepTheirPromises(t *testing.T) {
-	from, n := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_SEEDS", uint64(6*len(classes)))
-	one := number(t, "CAPSTAN_SIM_SEED", 0)
-	if one != 0 {
-		from, n = one, 1
-	}
+	from, n := seeds.First(t), number(t, "CAPSTAN_SIM_SEEDS", uint64(6*len(classes)))
 	begin, sum := time.Now(), map[string]*Result{}
 	failed := 0
 	for s := from; s < from+n; s++ {
 		var r Result
 		o := Options{Seed: s, Result: &r, Class: os.Getenv("CAPSTAN_SIM_CLASS"), Walk: os.Getenv("CAPSTAN_SIM_WALK") != ""}
-		if one != 0 && testing.Verbose() {
+		if n == 1 && testing.Verbose() {
 			o.Verbose = func(f string, a ...any) { fmt.Printf(f+"\n", a...) }
 		}
 		if err := Run(o); err != nil {
-			t.Errorf("seed %d: %v\nrepeat: CAPSTAN_SIM_SEED=%d go test -v -run TestRanksKeepTheirPromises ./sim/mdsim", s, err, s)
+			t.Errorf("seed %d: %v\nrepeat: CAPSTAN_SEED=%d CAPSTAN_SIM_SEEDS=1 go test -v -run TestRanksKeepTheirPromises ./sim/mdsim", s, err, s)
 			if failed++; failed == 5 {
 				break
 			}

@@ -4,26 +4,27 @@ import (
 	"os"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/mds"
 )
 
 func TestSnapshots(t *testing.T) {
-	from, seeds, taken := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_SEEDS", 50), 0
-	for seed := from; seed < from+seeds; seed++ {
+	from, count, taken := seeds.First(t), number(t, "CAPSTAN_SIM_SEEDS", 50), 0
+	for seed := from; seed < from+count; seed++ {
 		o := Options{Seed: seed, Snapshots: true, Class: os.Getenv("CAPSTAN_SIM_CLASS"), Walk: seed%5 == 0, Result: &Result{}}
 		if o.Class == "" && seed%8 == 0 {
 			o.Class = regionsClass.name // only its clients open files for writing
 		}
-		if seeds == 1 {
+		if count == 1 {
 			o.Verbose = t.Logf
 		}
 		if err := Run(o); err != nil {
-			t.Errorf("CAPSTAN_SIM_FROM=%d CAPSTAN_SIM_SEEDS=1 CAPSTAN_SIM_CLASS=%s: %v", seed, o.Class, err)
+			t.Errorf("CAPSTAN_SEED=%d CAPSTAN_SIM_SEEDS=1 CAPSTAN_SIM_CLASS=%s: %v", seed, o.Class, err)
 		}
 		taken += o.Result.Snapshots
 	}
 	t.Logf("%d snapshots", taken)
-	if uint64(taken) < seeds {
+	if uint64(taken) < count {
 		t.Error("too few snapshots were taken")
 	}
 }

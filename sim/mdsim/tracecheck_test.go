@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/app/tracecheck"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/mds"
 )
 
@@ -60,7 +61,7 @@ func checkTrace(t *testing.T, o Options) (tracecheck.Summary, error) {
 
 // The runs cover what storms rarely reach: evictions, recovery, and migrations at any moment.
 func TestTracesAreLegal(t *testing.T) {
-	from, events := number(t, "CAPSTAN_SIM_FROM", 1), 0
+	from, events := seeds.First(t), 0
 	for seed := from; seed < from+number(t, "CAPSTAN_SIM_TRACES", 14); seed++ {
 		sum, err := checkTrace(t, Options{Seed: seed})
 		events += sum.Events

@@ -5,19 +5,20 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/osd"
 )
 
 // codedOptions is the run of a seed with an erasure-coded pool. The seed also chooses the class.
 func codedOptions(seed uint64) Options { return Options{Seed: seed, Code: true, Drain: seed%7 == 0} }
 
-// CAPSTAN_SIM_CODED plays so many seeds, from CAPSTAN_SIM_FROM on. With 1 and -v it prints the run.
+// CAPSTAN_SIM_CODED plays so many seeds, from CAPSTAN_SEED on. With 1 and -v it prints the run.
 func TestCodedPoolKeepsItsInvariants(t *testing.T) {
 	def := uint64(8 * len(classes))
 	if raceEnabled {
 		def = 6
 	}
-	from, n := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_CODED", def)
+	from, n := seeds.First(t), number(t, "CAPSTAN_SIM_CODED", def)
 	var encoded, rebuilt, directWrites, directReads atomic.Int64
 	t.Run("seeds", func(t *testing.T) {
 		for part := range uint64(4) {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/osd"
 )
 
@@ -19,13 +20,13 @@ func compressedOptions(seed uint64) Options {
 	return o
 }
 
-// CAPSTAN_SIM_COMPRESSED plays so many seeds, from CAPSTAN_SIM_FROM on. With 1 and -v it prints the run.
+// CAPSTAN_SIM_COMPRESSED plays so many seeds, from CAPSTAN_SEED on. With 1 and -v it prints the run.
 func TestCompressedPoolKeepsItsInvariants(t *testing.T) {
 	def := uint64(4 * len(classes))
 	if raceEnabled {
 		def = 4
 	}
-	from, n := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_COMPRESSED", def)
+	from, n := seeds.First(t), number(t, "CAPSTAN_SIM_COMPRESSED", def)
 	var encoded, compressed, tried, directReads atomic.Int64
 	t.Run("seeds", func(t *testing.T) {
 		for part := range uint64(4) {

@@ -1,6 +1,10 @@
 package osdsim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
+)
 
 // TestAnOSDIsDrainedAndRemovedUnderFaults: see drain.go. CAPSTAN_SIM_DRAIN plays so many seeds.
 func TestAnOSDIsDrainedAndRemovedUnderFaults(t *testing.T) {
@@ -8,7 +12,7 @@ func TestAnOSDIsDrainedAndRemovedUnderFaults(t *testing.T) {
 	if raceEnabled {
 		def = 4
 	}
-	from := number(t, "CAPSTAN_SIM_FROM", 1)
+	from := seeds.First(t)
 	for s := range number(t, "CAPSTAN_SIM_DRAIN", def) {
 		var r Result
 		o := Options{Seed: from + s, Class: "moves", Drain: true, Result: &r}

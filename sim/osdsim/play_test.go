@@ -70,7 +70,7 @@ func (g *game) note(t *testing.T, s uint64, r *Result, err error) {
 	g.sum[r.Class].add(r)
 	if err != nil {
 		g.failures[s] = err
-		t.Errorf("seed %d: %v\nrepeat: CAPSTAN_SIM_SEED=%d go test -v -run TestFaultsNeverBreakPromises ./sim/osdsim", s, err, s)
+		t.Errorf("seed %d: %v\nrepeat: CAPSTAN_SEED=%d CAPSTAN_SIM_SEEDS=1 go test -v -run TestFaultsNeverBreakPromises ./sim/osdsim", s, err, s)
 	}
 }
 

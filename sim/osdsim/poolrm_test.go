@@ -1,6 +1,10 @@
 package osdsim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
+)
 
 // TestAPoolIsRemovedUnderFaults: see poolrm.go. CAPSTAN_SIM_POOLRM plays so many seeds.
 func TestAPoolIsRemovedUnderFaults(t *testing.T) {
@@ -8,7 +12,7 @@ func TestAPoolIsRemovedUnderFaults(t *testing.T) {
 	if raceEnabled {
 		def = 4
 	}
-	from := number(t, "CAPSTAN_SIM_FROM", 1)
+	from := seeds.First(t)
 	ops := 0
 	for s := range number(t, "CAPSTAN_SIM_POOLRM", def) {
 		var r Result

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/osd"
 )
 
@@ -22,8 +23,8 @@ func number(t *testing.T, name string, def uint64) uint64 {
 	return v
 }
 
-// TestFaultsNeverBreakPromises is the point of the package: make sim plays 200 000 seeds. CAPSTAN_SIM_SEED plays one,
-// CAPSTAN_SIM_SEEDS so many, from CAPSTAN_SIM_FROM on; CAPSTAN_SIM_CLASS leaves one class of them.
+// TestFaultsNeverBreakPromises is the point of the package: make sim plays 200 000 seeds. With one and -v it prints the run.
+// CAPSTAN_SIM_SEEDS plays so many, from CAPSTAN_SEED on; CAPSTAN_SIM_CLASS leaves one class of them.
 func TestFaultsNeverBreakPromises(t *testing.T) {
 	def := uint64(30 * len(classes))
 	if os.Getenv("CAPSTAN_SIM_LONG") != "" { // make sim
@@ -33,17 +34,18 @@ func TestFaultsNeverBreakPromises(t *testing.T) {
 		def = uint64(3 * len(classes))
 	}
 	class := os.Getenv("CAPSTAN_SIM_CLASS")
-	if one := number(t, "CAPSTAN_SIM_SEED", 0); one != 0 {
-		o := Options{Seed: one, Class: class}
+	from, n := seeds.First(t), number(t, "CAPSTAN_SIM_SEEDS", def)
+	if n == 1 {
+		o := Options{Seed: from, Class: class}
 		if testing.Verbose() {
 			o.Verbose = t.Logf
 		}
 		if err := Run(o); err != nil {
-			t.Fatalf("seed %d: %v", one, err)
+			t.Fatalf("seed %d: %v", from, err)
 		}
 		return
 	}
-	play(t, number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_SEEDS", def), class).tell(t)
+	play(t, from, n, class).tell(t)
 }
 
 // TestSeededFaultsAreCaught shows that the checkers see, and that the runs reach the places
@@ -58,7 +60,7 @@ func TestFaultsNeverBreakPromises(t *testing.T) {
 // anything, and the OSD, taking itself for a member, waits as it would without the fault.
 func TestSeededFaultsAreCaught(t *testing.T) {
 	limit := number(t, "CAPSTAN_SIM_SEEDS", 100*uint64(len(classes)))
-	from := number(t, "CAPSTAN_SIM_SEARCH_FROM", 1)
+	from := seeds.First(t)
 	for _, c := range []struct {
 		name  string
 		fault osd.Fault
@@ -102,14 +104,12 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			// The known seed first: a search for the rarest takes half a minute.
-			if os.Getenv("CAPSTAN_SIM_SEARCH_FROM") == "" {
-				if err := Run(Options{Seed: c.seed, Class: c.class, Faults: c.fault, MonFaults: c.mon}); err != nil {
-					t.Logf("caught by seed %d: %.200v", c.seed, err)
-					if err := Run(Options{Seed: c.seed, Class: c.class}); err != nil {
-						t.Errorf("but seed %d fails without the fault too: %v", c.seed, err)
-					}
-					return
+			if err := Run(Options{Seed: c.seed, Class: c.class, Faults: c.fault, MonFaults: c.mon}); err != nil {
+				t.Logf("caught by seed %d: %.200v", c.seed, err)
+				if err := Run(Options{Seed: c.seed, Class: c.class}); err != nil {
+					t.Errorf("but seed %d fails without the fault too: %v", c.seed, err)
 				}
+				return
 			}
 			for s := from; s < from+limit; s++ {
 				if err := Run(Options{Seed: s, Class: c.class, Faults: c.fault, MonFaults: c.mon}); err != nil {

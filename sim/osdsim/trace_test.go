@@ -7,6 +7,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/osd"
 )
 
@@ -20,7 +21,7 @@ func digest(o Options, out io.Writer) (string, error) {
 
 // TestPrintDigests is `make sim-digests`.
 func TestPrintDigests(t *testing.T) {
-	from, n := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_DIGESTS", 0)
+	from, n := seeds.First(t), number(t, "CAPSTAN_SIM_DIGESTS", 0)
 	if n == 0 {
 		t.Skip("run by make sim-digests")
 	}

@@ -1,10 +1,11 @@
 package lock
 
 import (
-	"math/rand/v2"
 	"runtime"
 	"sync"
 	"testing"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 func TestMain(m *testing.M) {
@@ -20,12 +21,13 @@ func TestInodesLockedInAnyOrderExcludeEachOther(t *testing.T) {
 		inodes[i].Init()
 	}
 	var wg sync.WaitGroup
+	rng := seeds.Rand(t)
 	for worker := range 8 {
 		wg.Go(func() {
 			var h Stack
 			for range 200 {
 				h.Acquire(&mount, worker == 0)
-				picked := rand.Perm(4)[:3]
+				picked := rng.Perm(4)[:3]
 				for _, i := range picked {
 					h.Lock(&inodes[i])
 					runtime.Gosched()

@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 )
 
 // A page cache and a file change independently. After write-back the file must have the mapping's
 // stores, and every other byte as it was.
 func TestWriteBackChangesOnlyStoredBytes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		const start, size, epoch = ChunkSize - PageSize, 3 * PageSize, 1
 		var cache Cache[int]
 		f := cache.NewFile(0)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/batchio"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 const smallBytes = 64 << 10
@@ -27,17 +28,20 @@ func init() {
 func contents(it batchio.Item) []byte { return plenty[it.Offset : it.Offset+it.Length] }
 
 // slowSource takes a random time, so that items end out of order.
-func slowSource(it batchio.Item, reserve func(int) bool) Result {
-	time.Sleep(rand.N(time.Millisecond))
-	if !reserve(int(it.Length)) {
-		return Result{Result: batchio.Result{Errno: syscall.EDOM}} // must never be delivered
+func slowSource(t *testing.T) Source {
+	rng := seeds.Rand(t)
+	return func(it batchio.Item, reserve func(int) bool) Result {
+		time.Sleep(time.Duration(rng.Int64N(int64(time.Millisecond))))
+		if !reserve(int(it.Length)) {
+			return Result{Result: batchio.Result{Errno: syscall.EDOM}} // must never be delivered
+		}
+		time.Sleep(time.Duration(rng.Int64N(int64(time.Millisecond))))
+		data := bytes.Clone(contents(it)[:min(it.Length, smallBytes)])
+		if it.Length > smallBytes { // copies of those would take too much memory
+			return Result{Result: batchio.Result{Data: contents(it)}}
+		}
+		return Result{batchio.Result{Data: data}, func() { clear(data) }}
 	}
-	time.Sleep(rand.N(time.Millisecond))
-	data := bytes.Clone(contents(it)[:min(it.Length, smallBytes)])
-	if it.Length > smallBytes { // copies of those would take too much memory
-		return Result{Result: batchio.Result{Data: contents(it)}}
-	}
-	return Result{batchio.Result{Data: data}, func() { clear(data) }}
 }
 
 func itemsOf(n int, size func() uint64) (items []batchio.Item) {
@@ -55,10 +59,13 @@ func patiently(over <-chan struct{}) error {
 }
 
 // stream reads a queue in pieces of random sizes.
-type stream struct{ *Queue }
+type stream struct {
+	*Queue
+	rng *rand.Rand
+}
 
 func (s stream) Read(b []byte) (int, error) {
-	n, err := s.Queue.Read(b[:1+rand.N(len(b))], patiently)
+	n, err := s.Queue.Read(b[:1+s.rng.IntN(len(b))], patiently)
 	if n == 0 && err == nil {
 		return 0, io.EOF
 	}
@@ -77,15 +84,16 @@ func submit(t *testing.T, budget *Budget, uid uint32, items []batchio.Item, sour
 // drain checks the results, and counts the declined ones.
 func drain(t *testing.T, q *Queue, items []batchio.Item) (declined int) {
 	t.Helper()
+	results := stream{q, seeds.Rand(t)}
 	for i, it := range items {
-		switch r, err := batchio.ReadResult(stream{q}); {
+		switch r, err := batchio.ReadResult(results); {
 		case err == nil && r.Errno == batchio.Declined:
 			declined++
 		case err != nil || r.Errno != 0 || !bytes.Equal(r.Data, contents(it)):
 			t.Fatalf("item %d: %d of %d bytes, errno %d, %v", i, len(r.Data), it.Length, r.Errno, err)
 		}
 	}
-	if _, err := batchio.ReadResult(stream{q}); err != io.EOF {
+	if _, err := batchio.ReadResult(results); err != io.EOF {
 		t.Errorf("after the last result: %v", err)
 	}
 	return declined
@@ -94,9 +102,10 @@ func drain(t *testing.T, q *Queue, items []batchio.Item) (declined int) {
 func TestResultsComeInOrderWhateverTheirSizes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var budget Budget
-		items := itemsOf(300, func() uint64 { return rand.N(uint64(1) << rand.N(23)) })
-		q := submit(t, &budget, 1, items[:100], slowSource)
-		if err := q.Submit(2, items[100:], slowSource); err != nil {
+		rng := seeds.Rand(t)
+		items := itemsOf(300, func() uint64 { return rng.Uint64N(1 << rng.IntN(23)) })
+		q := submit(t, &budget, 1, items[:100], slowSource(t))
+		if err := q.Submit(2, items[100:], slowSource(t)); err != nil {
 			t.Fatal(err)
 		}
 		if n := drain(t, q, items); n != 0 || budget.Used() != 0 || len(budget.ofUser) != 0 {
@@ -125,7 +134,7 @@ func TestProgramsThatStopReadingHoldUpNobody(t *testing.T) {
 		stall := func(uid uint32, queues int) {
 			for range queues {
 				q := NewQueue(&budget)
-				if err := q.Submit(uid, itemsOf(20, largest), slowSource); err != nil && !errors.Is(err, syscall.ENOBUFS) {
+				if err := q.Submit(uid, itemsOf(20, largest), slowSource(t)); err != nil && !errors.Is(err, syscall.ENOBUFS) {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Second)
@@ -139,10 +148,10 @@ func TestProgramsThatStopReadingHoldUpNobody(t *testing.T) {
 		}
 		stall(1, 100)
 		items := itemsOf(6, largest)
-		if n := drain(t, submit(t, &budget, 2, items, slowSource), items); n > 0 || budget.Used() > userBytes {
+		if n := drain(t, submit(t, &budget, 2, items, slowSource(t)), items); n > 0 || budget.Used() > userBytes {
 			t.Errorf("one user keeps %d bytes, and %d items of another are declined", budget.Used(), n)
 		}
-		if n := drain(t, submit(t, &budget, 1, items, slowSource), items); n != len(items) {
+		if n := drain(t, submit(t, &budget, 1, items, slowSource(t)), items); n != len(items) {
 			t.Errorf("only %d further items of that user are declined", n)
 		}
 		for uid := range uint32(6) {

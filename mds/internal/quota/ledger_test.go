@@ -5,6 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -12,7 +13,7 @@ func bytes(n uint64) wire.QuotaAmount { return wire.QuotaAmount{Bytes: n} }
 
 // Clients write and delete in any order. A write must be refused exactly if it does not fit.
 func TestWritesAreRefusedExactlyAtTheLimit(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		limit := rapid.Uint64Range(1, 200<<20).Draw(t, "limit")
 		l := ledger{holders: map[uint64]holding{}}
 		var used uint64

@@ -12,12 +12,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/capstan-fs/capstan/internal/base/xattr"
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // The hand-written encoders write what the msgpack decoder reads: every field, in order.
 func TestRecordsSurviveTheirEncoding(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		in := Inode{
 			Ino: wire.Ino(rapid.Uint64().Draw(t, "ino")), Mode: rapid.Uint32().Draw(t, "mode"), UID: rapid.Uint32().Draw(t, "uid"),
 			GID: rapid.Uint32().Draw(t, "gid"), Nlink: rapid.Uint32().Draw(t, "nlink"), Rdev: rapid.Uint32().Draw(t, "rdev"),
@@ -64,7 +65,7 @@ func TestRecordsSurviveTheirEncoding(t *testing.T) {
 }
 
 func TestASubtreeSurvivesItsEncoding(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		want := Subtree{Ino: wire.Ino(rapid.Uint64().Draw(t, "ino")), State: Importing, Rank: wire.Rank(rapid.Int32().Draw(t, "rank")),
 			Attempt: rapid.Uint64().Draw(t, "attempt"), Named: rapid.Bool().Draw(t, "named"), Parent: wire.Ino(rapid.Uint64().Draw(t, "parent")),
 			Name: "x\xff", Path: rapid.String().Draw(t, "path"), Pin: rapid.Int32().Draw(t, "pin"), Dentry: rapid.SliceOfN(rapid.Byte(), 1, 300).Draw(t, "dentry"), Header: []byte{1},

@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/capstan-fs/capstan/internal/testkit/property"
 )
 
 func TestNextIsTheEarliestDeadlineWithoutATick(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		var q Queue
 		var timers [8]Timer
 		var deadline [8]int64

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
@@ -78,14 +79,13 @@ func crashOptions(disk *crashdisk.Disk) Options {
 // Crash at the n-th I/O of a run, for every n: making the store, transactions, checkpoints,
 // turns of the ring, the clean close. Then again inside the recovery, a few I/Os in.
 func TestCrashAtEveryIO(t *testing.T) {
-	// CAPSTAN_CRASH_SEEDS=100:200 runs others than the two of every day.
-	first, end := uint64(0), uint64(2)
-	if v := os.Getenv("CAPSTAN_CRASH_SEEDS"); v != "" {
-		if _, err := fmt.Sscanf(v, "%d:%d", &first, &end); err != nil {
+	first, count := seeds.First(t), uint64(2)
+	if v := os.Getenv("CAPSTAN_SEEDS"); v != "" {
+		if _, err := fmt.Sscan(v, &count); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for seed := first; seed < end; seed++ {
+	for seed := first; seed < first+count; seed++ {
 		n := 1
 		for ; ; n++ { // the goroutines' turns differ from run to run, so n may end a little earlier or later
 			whole, err := crashOnce(seed, n)

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"slices"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"
@@ -82,9 +82,10 @@ func timeSplit(b *testing.B, objects int, deferFor uint32) {
 		noError(b, s.Split(d))
 		b.ReportMetric(ms(time.Since(began)), "pause-ms")
 		b.ReportMetric(ms(cpuTime(b)-cpu), "pause-cpu-ms")
+		rng := seeds.Rand(b)
 		var waits []time.Duration
 		for ; s.Splitting(firstPG); time.Sleep(time.Millisecond) {
-			txn, asked := rewrite(rand.IntN(objects), 2), time.Now()
+			txn, asked := rewrite(rng.IntN(objects), 2), time.Now()
 			if _, ok := s.Stat(txn.PG, txn.Objs[0].Name); !ok {
 				b.Fatalf("%s is missing", txn.Objs[0].Name)
 			}

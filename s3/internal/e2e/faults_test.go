@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,6 +19,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 func (b bucket) putInParts(key string, parts ...[]byte) (etag string, _ error) {
@@ -171,6 +172,7 @@ func TestConditionalWritesAreLinearizable(t *testing.T) {
 	var refused, succeeded atomic.Int64
 	var clients sync.WaitGroup
 	began := time.Now()
+	rng := seeds.Rand(t)
 	for id := range histories {
 		clients.Go(func() {
 			var r swapped
@@ -180,7 +182,7 @@ func TestConditionalWritesAreLinearizable(t *testing.T) {
 				if i%2 == 1 {
 					s = swap{r.value, fmt.Sprint(id, "-", i)}
 				}
-				time.Sleep(rand.N(5 * time.Millisecond))
+				time.Sleep(time.Duration(rng.IntN(5000)) * time.Microsecond)
 				call := int64(time.Since(began))
 				var err error
 				if id == 0 {

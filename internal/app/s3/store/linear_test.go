@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 // access is an operation on one key. Every value is written once, and "" means no object.
@@ -99,12 +100,13 @@ func TestConditionalWritesAreLinearizable(t *testing.T) {
 	var mu sync.Mutex
 	var history []porcupine.Operation
 	var all sync.WaitGroup
+	rng := seeds.Rand(t)
 	began := time.Now()
 	for id := range clients {
 		all.Go(func() {
 			var last, etag string
 			for i := range 2 * rounds {
-				a := access{reads: i%2 == 0, conditional: rand.IntN(5) > 0, from: last, to: fmt.Sprint(id, "-", i)}
+				a := access{reads: i%2 == 0, conditional: rng.IntN(5) > 0, from: last, to: fmt.Sprint(id, "-", i)}
 				op := porcupine.Operation{ClientId: id, Call: int64(time.Since(began))}
 				var r result
 				var err error
@@ -112,7 +114,7 @@ func TestConditionalWritesAreLinearizable(t *testing.T) {
 					a.from = ""
 					r, err = f.throughMount(a)
 				} else {
-					if rand.IntN(5) == 0 {
+					if rng.IntN(5) == 0 {
 						a.to = ""
 					}
 					r, err = gateways[id%2].throughGateway(a, &etag)
