@@ -6,12 +6,12 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -143,11 +143,13 @@ func TestInterruptThatOvertakesItsRequest(t *testing.T) {
 	d, gate := fs.dev, &fs.dev.intake.gate
 	gate.RLock()
 	k.interrupt(8)
-	for limit := time.Now().Add(20 * time.Second); gate.TryRLock(); time.Sleep(time.Millisecond) {
-		if gate.RUnlock(); time.Now().After(limit) {
-			t.Fatal("the INTERRUPT does not wait for the read in progress")
+	testkit.Await(t, "the INTERRUPT waits for the read in progress", func() bool {
+		free := gate.TryRLock()
+		if free {
+			gate.RUnlock()
 		}
-	}
+		return !free
+	})
 	s := d.slots.Get()
 	binary.NativeEndian.PutUint32(s.Buffer(), inHeader+48)
 	binary.NativeEndian.PutUint32(s.Buffer()[4:], opSetlkw)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Facts about names in the kernel that any trust of the kernel in names must be built on, each
@@ -281,7 +282,7 @@ func TestFactN3RevalidationOvertaken(t *testing.T) {
 	select {
 	case err := <-ch:
 		must(t, err)
-	case <-time.After(30 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Error("EXPIRE_ONLY waits for a revalidation")
 	}
 	release()

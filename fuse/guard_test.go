@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/client/fakerank"
 	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const dieEnv = "CAPSTAN_FUSE_TEST_DIE" // how, and a mountpoint
@@ -26,9 +27,7 @@ func TestADyingProcessIsNotHeldByItsOwnMount(t *testing.T) {
 		m := mountAt(t, fakerank.New(), dir)
 		m.rank.Store.Hold()
 		go os.WriteFile(m.path("f"), make([]byte, 8192), 0o644)
-		if !fakerank.Wait(func() bool { return m.rank.Store.Parked() > 0 }) {
-			t.Fatal("the write did not come")
-		}
+		testkit.Await(t, "the write arrives", func() bool { return m.rank.Store.Parked() > 0 })
 		var st unix.Stat_t
 		must(t, unix.Stat(dir, &st))
 		must(t, os.WriteFile(dir+".dev", []byte(strconv.FormatUint(st.Dev, 10)), 0o644))
@@ -55,7 +54,7 @@ func TestADyingProcessIsNotHeldByItsOwnMount(t *testing.T) {
 				if err == nil || !strings.Contains(err.Error(), "killed") {
 					t.Errorf("it ended with %v", err)
 				}
-			case <-time.After(time.Minute):
+			case <-time.After(testkit.TimeLeft(t)):
 				t.Error("it hangs")
 				b, _ := os.ReadFile(dir + ".dev")
 				if dev, err := strconv.ParseUint(string(b), 10, 64); err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/client/fakerank"
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // mounted is a real mount over a fake rank.
@@ -44,7 +45,7 @@ func mountAt(t testing.TB, r *fakerank.Rank, dir string, opts ...string) *mounte
 	t.Helper()
 	m := &mounted{dir: dir, rank: r}
 	log := zerolog.New(zerolog.NewTestWriter(t)).Level(zerolog.WarnLevel)
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	defer cancel()
 	var err error
 	if m.c, err = client.New(ctx, client.Config{Cluster: m.rank, Host: t.Name(), Log: log}); err != nil {

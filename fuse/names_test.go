@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/fakerank"
 	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -24,14 +25,12 @@ func warmed(t *testing.T, m *mounted) {
 	must(t, os.Mkdir(m.path("d"), 0o755))
 	must(t, os.WriteFile(m.path("d/f"), []byte("hello"), 0o644))
 	var st unix.Stat_t
-	if !fakerank.Wait(func() bool {
+	testkit.Await(t, "a stat without an upcall", func() bool {
 		unix.Lstat(m.path("d/f"), &st)
 		before := fuse.Upcalls()
 		unix.Lstat(m.path("d/f"), &st)
 		return fuse.Upcalls() == before
-	}) {
-		t.Fatal("a stat again and again always asks the mount process")
-	}
+	})
 }
 
 // Warm: a stat costs no upcall, and neither it nor open, read and close an RPC.
@@ -66,7 +65,7 @@ func TestWarmCostsNothing(t *testing.T) {
 		}
 	}
 	// Timeouts end, so upcalls are counted over less than one, and the best of some tries.
-	if !fakerank.Wait(func() bool {
+	testkit.Await(t, "200 warm stats without an upcall", func() bool {
 		must(t, unix.Lstat(m.path("d/f"), &st))
 		unix.Lstat(m.path("d/absent"), &st)
 		before := fuse.Upcalls()
@@ -75,9 +74,7 @@ func TestWarmCostsNothing(t *testing.T) {
 			unix.Lstat(m.path("d/absent"), &st)
 		}
 		return fuse.Upcalls() == before
-	}) {
-		t.Error("200 warm stats were never without an upcall")
-	}
+	})
 }
 
 // With no_name_cache the kernel asks for each name each time, and no name is ever kept for it.
@@ -113,9 +110,7 @@ func TestB2FsGoesNamesStay(t *testing.T) {
 	release := m.rank.HoldOp(wire.OpMkdir)
 	done := make(chan error, 1)
 	go func() { done <- os.Mkdir(m.path("d/parked"), 0o755) }()
-	if !fakerank.Wait(func() bool { return m.rank.Held(wire.OpMkdir) > 0 }) {
-		t.Fatal("mkdir did not come")
-	}
+	testkit.Await(t, "the mkdir arrives", func() bool { return m.rank.Held(wire.OpMkdir) > 0 })
 	u, ok := acked(t, "Fs", m.rank.Revoke(d, caps.FileShared)).(*wire.CapUpdate)
 	if !ok || len(u.Names) == 0 || u.Retained.Has(caps.FileShared) {
 		t.Errorf("answer %+v: want names kept", u)
@@ -148,7 +143,8 @@ func TestN7PermissionsOfABusyDirectory(t *testing.T) {
 		done <- errors.Join(unix.Mkdir(m.path("d/dir"), 0o755), unix.Mknod(m.path("d/new"), unix.S_IFREG|0o644, 0),
 			unix.Rename(m.path("d/new"), m.path("d/old")), unix.Unlink(m.path("d/old")), unix.Access(m.path("d"), unix.W_OK))
 	}()
-	if !fakerank.Wait(func() bool { return len(done) > 0 || m.rank.Held(wire.OpGetattr) > 0 }) || len(done) == 0 {
+	testkit.Await(t, "the call ends or asks the rank", func() bool { return len(done) > 0 || m.rank.Held(wire.OpGetattr) > 0 })
+	if len(done) == 0 {
 		t.Fatal("the rank is asked for attributes before a create")
 	}
 	must(t, <-done)
@@ -159,7 +155,8 @@ func TestN7PermissionsOfABusyDirectory(t *testing.T) {
 		release := m.rank.HoldOp(wire.OpGetattr)
 		defer release()
 		go func() { done <- f() }()
-		if !fakerank.Wait(func() bool { return len(done) > 0 || m.rank.Held(wire.OpGetattr) > 0 }) || len(done) > 0 {
+		testkit.Await(t, "the call ends or asks the rank", func() bool { return len(done) > 0 || m.rank.Held(wire.OpGetattr) > 0 })
+		if len(done) > 0 {
 			t.Errorf("%s does not ask the rank", what)
 		}
 		release()
@@ -198,9 +195,7 @@ func starve(t *testing.T, m *mounted, op wire.Op, before func(), prog string, ar
 	must(t, asker.Start())
 	done := make(chan error, 1)
 	go func() { done <- asker.Wait() }()
-	if !fakerank.Wait(func() bool { return m.rank.Held(op) > 0 }) {
-		t.Fatal("the request did not come")
-	}
+	testkit.Await(t, "the request", func() bool { return m.rank.Held(op) > 0 })
 	pid = asker.Process.Pid
 	must(t, unix.SchedSetAttr(pid, &unix.SchedAttr{Policy: unix.SCHED_IDLE}, 0))
 	must(t, unix.SchedSetaffinity(pid, &cpus))
@@ -213,9 +208,7 @@ func starve(t *testing.T, m *mounted, op wire.Op, before func(), prog string, ar
 	}
 	before()
 	release()
-	if !fakerank.Wait(func() bool { b, _ := os.ReadFile(procOf(pid, "stat")); return len(b) == 0 || stateIn(b) == 'R' }) {
-		t.Fatal("the request was not answered")
-	}
+	testkit.Await(t, "the answer", func() bool { b, _ := os.ReadFile(procOf(pid, "stat")); return len(b) == 0 || stateIn(b) == 'R' })
 	return pid, func() {
 		t.Helper()
 		if was, err := unix.SchedGetAttr(pid, 0); err == nil && was.Policy != unix.SCHED_IDLE {
@@ -226,7 +219,7 @@ func starve(t *testing.T, m *mounted, op wire.Op, before func(), prog string, ar
 		select {
 		case err := <-done:
 			must(t, err)
-		case <-time.After(30 * time.Second):
+		case <-time.After(testkit.TimeLeft(t)):
 			t.Fatal("the program does not end")
 		}
 	}
@@ -260,7 +253,7 @@ func listable(t *testing.T, files int) (*mounted, []wire.Ino) {
 // After a listing the first stat of each row costs nothing, though the kernel had never heard of it.
 func TestRowsAreTrusted(t *testing.T) {
 	const files = 20
-	if !fakerank.Wait(func() bool { // timeouts end: a slow machine needs some tries
+	testkit.Await(t, "a stat of each row without an upcall", func() bool { // timeouts end: a slow machine needs some tries
 		m, _ := listable(t, files)
 		f, err := os.Open(m.path("d"))
 		must(t, err)
@@ -276,9 +269,7 @@ func TestRowsAreTrusted(t *testing.T) {
 			must(t, unix.Fstatat(int(f.Fd()), n, &st, unix.AT_SYMLINK_NOFOLLOW))
 		}
 		return fuse.Upcalls() == before
-	}) {
-		t.Error("a listing and a stat of each row always ask the mount process for more than rows")
-	}
+	})
 }
 
 // What the kernel trusts of a row, and has never named itself, goes with the cap.

@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/client/fakerank"
 	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,9 +20,7 @@ func TestRevalidationKeepsSubmounts(t *testing.T) {
 	release := m.rank.HoldOp(wire.OpMkdir)
 	done := make(chan error, 1)
 	go func() { done <- os.Mkdir(m.path("d/parked"), 0o755) }()
-	if !fakerank.Wait(func() bool { return m.rank.Held(wire.OpMkdir) > 0 }) {
-		t.Fatal("mkdir did not come")
-	}
+	testkit.Await(t, "the mkdir arrives", func() bool { return m.rank.Held(wire.OpMkdir) > 0 })
 	acked(t, "lease", m.rank.RevokeLease(dir, "f"))
 	parent, err := unix.Open(m.path("d"), unix.O_PATH|unix.O_CLOEXEC, 0)
 	must(t, err)

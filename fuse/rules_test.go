@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/client/fakerank"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -41,7 +41,7 @@ func acked(t *testing.T, what string, ch <-chan wire.Message) wire.Message {
 	select {
 	case m := <-ch:
 		return m
-	case <-time.After(30 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatalf("%s: the revoke was not answered", what)
 		return nil
 	}
@@ -76,9 +76,7 @@ func TestB1RevokeWhileAWriteIsParked(t *testing.T) {
 			defer release()
 			done := make(chan error, 1)
 			go func() { _, err := f.Write(make([]byte, n)); done <- err }()
-			if !fakerank.Wait(func() bool { return m.rank.Store.Parked() > 0 }) {
-				t.Fatal("the write did not come")
-			}
+			testkit.Await(t, "the write arrives", func() bool { return m.rank.Store.Parked() > 0 })
 			ack := m.rank.Revoke(i, caps.FileWr|caps.FileExcl|caps.FileAppend|caps.FileShared|caps.FileCache)
 			select {
 			case <-ack:
@@ -115,9 +113,7 @@ func TestB1RevokeWhileReadsAreParked(t *testing.T) {
 	wg.Add(2)
 	go func() { defer wg.Done(); r.ReadAt(make([]byte, 4096), 0) }()
 	go func() { defer wg.Done(); touch(t, mem[40<<10:], nil) }()
-	if !fakerank.Wait(func() bool { return m.rank.Store.Parked() > 0 }) {
-		t.Fatal("no read came")
-	}
+	testkit.Await(t, "a read arrives", func() bool { return m.rank.Store.Parked() > 0 })
 	time.Sleep(50 * time.Millisecond) // for the other one, which may wait for the same pages
 	ack := m.rank.Revoke(i, caps.FileShared|caps.FileCache)
 	acked(t, "s and c", ack)
@@ -219,20 +215,12 @@ func TestB9KillEndsAWait(t *testing.T) {
 	release := m.rank.HoldOp(wire.OpMkdir)
 	cmd := exec.Command("mkdir", m.path("d"))
 	must(t, cmd.Start())
-	if !fakerank.Wait(func() bool { return m.rank.Held(wire.OpMkdir) > 0 }) {
-		t.Fatal("the mkdir did not arrive")
-	}
+	testkit.Await(t, "the mkdir arrives", func() bool { return m.rank.Held(wire.OpMkdir) > 0 })
 	time.Sleep(30 * time.Millisecond)
-	start := time.Now()
 	must(t, cmd.Process.Kill())
 	cmd.Wait()
-	if d := time.Since(start); d > 30*time.Second {
-		t.Fatalf("died after %v", d)
-	}
 	release()
-	if !fakerank.Wait(func() bool { _, err := os.Stat(m.path("d")); return err == nil }) {
-		t.Fatal("the request did not live on")
-	}
+	testkit.Await(t, "the request lives on", func() bool { _, err := os.Stat(m.path("d")); return err == nil })
 }
 
 // B8: an OFD lock goes with the last close of its description and not before; a POSIX lock
@@ -251,14 +239,10 @@ func TestB8OwnersOfLocks(t *testing.T) {
 	syscall.Close(fd)
 	held := func(want int) {
 		t.Helper()
-		var n int
-		for range 1000 {
-			if n, _ = m.rank.Locks(i); n == want {
-				return
-			}
-			time.Sleep(time.Millisecond)
-		}
-		t.Fatalf("%d locks held, want %d", n, want)
+		testkit.Await(t, fmt.Sprint(want, " locks held"), func() bool {
+			n, _ := m.rank.Locks(i)
+			return n == want
+		})
 	}
 	held(1)
 	syscall.Close(dup)
@@ -293,7 +277,7 @@ func TestFailoverAndEviction(t *testing.T) {
 	if err != nil || string(b) != "hello" {
 		t.Fatalf("after failover: %q %v", b, err)
 	}
-	if !fakerank.Wait(func() bool {
+	testkit.Await(t, "the replay of mkdir and create", func() bool {
 		replayed := 0
 		for _, s := range m.rank.Sent() {
 			if q, ok := s.(*wire.Request); ok && q.Flags&wire.ReqReplay != 0 {
@@ -301,9 +285,7 @@ func TestFailoverAndEviction(t *testing.T) {
 			}
 		}
 		return replayed == 2
-	}) {
-		t.Error("mkdir and create were unsafe and were not replayed")
-	}
+	})
 	m.rank.SetSafe(true)
 	f, err := os.OpenFile(m.path("d/f"), os.O_RDWR, 0)
 	must(t, err)
@@ -311,9 +293,7 @@ func TestFailoverAndEviction(t *testing.T) {
 	must(t, syscall.Flock(int(f.Fd()), syscall.LOCK_EX))
 	was := m.c.Instance()
 	m.rank.Evict()
-	if !fakerank.Wait(func() bool { return m.c.Instance() != was }) {
-		t.Fatal("no new session after the eviction")
-	}
+	testkit.Await(t, "a new session after the eviction", func() bool { return m.c.Instance() != was })
 	if _, err := f.Write([]byte("x")); !errors.Is(err, syscall.EIO) {
 		t.Errorf("write through a handle whose lock was lost: %v, want EIO", err)
 	}

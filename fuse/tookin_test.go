@@ -18,7 +18,7 @@ func TestWatchable(t *testing.T) {
 		return
 	}
 	if err != nil {
-		t.Skip(err)
+		t.Skip("needs to watch threads in /proc:", err)
 	}
 	unshare, err := exec.LookPath("unshare")
 	if err != nil || os.Geteuid() != 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -11,6 +12,8 @@ import (
 
 	raw "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // What a FUSE daemon can learn of unmounts and syncs (docs/internals/kernel.md, F13, U1, U2).
@@ -65,6 +68,11 @@ func TestFactF13SyncfsSendsNoRequest(t *testing.T) {
 
 // Nor can a daemon delay syncfs by the write-back of a page that it keeps dirty.
 func TestFactF13SyncfsWaitsForNoWriteBack(t *testing.T) {
+	var host unix.Utsname
+	must(t, unix.Uname(&host))
+	if regexp.MustCompile(`^6\.1[678]\.`).Match(host.Release[:]) {
+		t.Skip("kernels from 6.16 to 6.18 may wait for write-back")
+	}
 	reply := make(chan struct{})
 	r := runRecorder(t, &recorder{onWrite: func() { <-reply }})
 	fd := r.open(t, unix.O_RDWR)
@@ -75,12 +83,8 @@ func TestFactF13SyncfsWaitsForNoWriteBack(t *testing.T) {
 	must(t, err)
 	page[0]++
 	_, synced := startCall(func() error { return unix.Syncfs(fd) })
-	select {
-	case err := <-synced:
-		must(t, err)
-	case <-time.After(5 * time.Second):
-		t.Skip("this kernel waits for write-back, as those from 6.16 to 6.18 may")
-	}
+	testkit.Await(t, "the end of syncfs", func() bool { return len(synced) > 0 })
+	must(t, <-synced)
 }
 
 func TestFactU1UnmountWaitsForAParkedUstat(t *testing.T) {

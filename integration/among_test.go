@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -29,7 +30,7 @@ func TestStormOverRanks(t *testing.T) {
 	} {
 		mkdir(t, filepath.Join(a, name))
 		cfg := storm.Config{Dirs: []string{filepath.Join(a, name), filepath.Join(b, name)}, Seed: seed, Duration: span(20 * time.Second),
-			Patience: 45 * time.Second, Stuck: func(what string) { t.Errorf("%s has waited for 45 s:\n%s", what, c.Why()) }}
+			Patience: stallLimit(45 * time.Second), Stuck: func(what string) { t.Errorf("%s has waited for 45 s:\n%s", what, c.Why()) }}
 		all.Go(func() {
 			n, err := run(t.Context(), cfg)
 			t.Logf("%s, seed %d: %d steps", name, seed, n)
@@ -39,5 +40,5 @@ func TestStormOverRanks(t *testing.T) {
 		})
 	}
 	all.Wait()
-	within(t, 60, "a directory is handed over", func() bool { return c.Moved() > 0 })
+	testkit.Await(t, "a directory is handed over", func() bool { return c.Moved() > 0 })
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const longAgo = 1_000_000_000
@@ -57,7 +58,7 @@ func TestAccessTimes(t *testing.T) {
 		c.Must("sync", mnt)
 		for _, dir := range []string{a, b} {
 			if moves {
-				within(t, 20, what+" moves the access time", func() bool { return lstatOf(t, dir+name).Atim != before.Atim })
+				testkit.Await(t, what+" moves the access time", func() bool { return lstatOf(t, dir+name).Atim != before.Atim })
 			}
 			if st := lstatOf(t, dir+name); st.Ctim != before.Ctim || st.Mtim != before.Mtim || !moves && st.Atim != before.Atim {
 				t.Errorf("%s: %+v became %+v", what, before, st)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -28,7 +29,7 @@ func authRefused(t *testing.T, c *harness.Cluster, want string, args ...string) 
 
 func awaitDenied(t *testing.T, mnt string) {
 	t.Helper()
-	within(t, 60, "the mount answers EACCES", func() bool {
+	testkit.Await(t, "the mount answers EACCES", func() bool {
 		return errors.Is(os.WriteFile(filepath.Join(mnt, "probe"), nil, 0o644), syscall.EACCES)
 	})
 }
@@ -64,7 +65,7 @@ func TestRevokedMountLosesItsLocksAndFails(t *testing.T) {
 	if _, err := held.WriteAt([]byte("late"), 0); err == nil {
 		t.Error("an open file of the revoked mount is still writable")
 	}
-	within(t, 60, "the rank evicts the session", func() bool { return strings.Contains(c.Must("blocklist", "ls"), "no valid key") })
+	testkit.Await(t, "the rank evicts the session", func() bool { return strings.Contains(c.Must("blocklist", "ls"), "no valid key") })
 	f, err := os.Open(filepath.Join(admin, "f"))
 	must(t, err)
 	must(t, errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_EX), f.Close()))
@@ -95,13 +96,13 @@ func TestReleasedClusterIsSecuredUnderLoad(t *testing.T) {
 	var load errgroup.Group
 	defer func() { stop(); must(t, load.Wait()) }()
 	load.Go(func() error {
-		_, err := storm.Sequential(ctx, storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: time.Minute})
+		_, err := storm.Sequential(ctx, storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: stallLimit(time.Minute)})
 		return err
 	})
 	for _, p := range c.Procs() {
 		c.Kill(p.Name)
 		c.Start()
-		c.WaitClean(time.Minute)
+		c.AwaitClean()
 	}
 	must(t, os.Mkdir(filepath.Join(forgotten, "still-open"), 0o755))
 	authRefused(t, c, "without a key: client.", "auth", "require")
@@ -143,5 +144,5 @@ func TestReportsWithAClientKeyAskNoDaemon(t *testing.T) {
 		t.Errorf("the daemons logged %d refusals", n)
 	}
 	authRefused(t, c, "admin", "daemon", "osd.0", "status", "--conf", key)
-	within(t, 60, "an explicit admin command is logged as refused", func() bool { return refusals() > 0 })
+	testkit.Await(t, "an explicit admin command is logged as refused", func() bool { return refusals() > 0 })
 }

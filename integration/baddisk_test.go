@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestHealthSaysWhyAnOSDEnded(t *testing.T) {
@@ -32,7 +32,7 @@ func TestHealthSaysWhyAnOSDEnded(t *testing.T) {
 		t.Helper()
 		var out string
 		defer func() { t.Log(out) }()
-		within(t, 30, fmt.Sprintf("health with %q", parts), func() bool {
+		testkit.Await(t, fmt.Sprintf("health with %q", parts), func() bool {
 			out, _ = c.Run("health")
 			return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(out, part) })
 		})
@@ -47,7 +47,7 @@ func TestHealthSaysWhyAnOSDEnded(t *testing.T) {
 		{signal(unix.SIGTERM), []string{"): it was stopped"}},
 	} {
 		c.Start()
-		c.WaitClean(60 * time.Second)
+		c.AwaitClean()
 		if err := x.end(c.Proc("osd.1").PID); err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func TestDamageIsReportedByPath(t *testing.T) {
 	if out, err := c.Run("pg", "deep-scrub", "all"); err == nil || !strings.Contains(out, line) {
 		t.Errorf("the scrub says %v:\n%s", err, out)
 	}
-	within(t, 30, "the path in health", func() bool {
+	testkit.Await(t, "the path in health", func() bool {
 		out, _ := c.Run("health")
 		return strings.Contains(out, line)
 	})

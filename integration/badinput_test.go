@@ -21,6 +21,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -97,7 +98,7 @@ func TestPortInUseIsNamed(t *testing.T) {
 	addr := c.Proc("mon.a").Addr
 	c.Kill("mon.a")
 	var l net.Listener
-	within(t, 5, "the killed monitor's port", func() (free bool) { // its last thread may still hold it
+	testkit.Await(t, "the killed monitor's port", func() (free bool) { // its last thread may still hold it
 		var err error
 		l, err = net.Listen("tcp", addr)
 		return err == nil
@@ -136,7 +137,7 @@ func TestFullClusterHealsByDeleting(t *testing.T) {
 			t.Fatalf("unlink on a full cluster: %v", err)
 		}
 	}
-	within(t, 30, "the space of deleted files", func() bool {
+	testkit.Await(t, "the space of deleted files", func() bool {
 		return os.WriteFile(filepath.Join(m, "again"), chunk, 0o644) == nil && free(t, m) > uint64(n/2)*4<<20
 	})
 	for _, p := range c.Procs() {
@@ -235,7 +236,7 @@ func sendGarbage(t *testing.T, c *harness.Cluster) {
 			if err != nil {
 				t.Fatalf("%s: %v", p.Name, err)
 			}
-			conn.SetDeadline(time.Now().Add(5 * time.Second))
+			conn.SetDeadline(time.Now().Add(testkit.TimeLeft(t)))
 			conn.Write(b)
 			conn.(*net.TCPConn).CloseWrite()
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -267,7 +268,7 @@ func (m mute) Closed(_ *msgr.Conn, err error)  { m.closed <- err }
 // wellSpoken says a right hello, then sends messages that the daemon never expects.
 func wellSpoken(t *testing.T, network msgr.Network, p harness.Proc) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	defer cancel()
 	h := mute{make(chan error, 1)}
 	self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool, Nonce: 99}}
@@ -341,7 +342,7 @@ func TestDamagedStoreRefusesAndIsReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Start()
-		c.WaitClean(60 * time.Second)
+		c.AwaitClean()
 		for _, f := range []string{"before", "meanwhile"} {
 			if b, err := os.ReadFile(filepath.Join(sub, f)); err != nil || string(b) != name {
 				t.Errorf("%s: %s: %q, %v", name, f, b, err)
@@ -412,7 +413,7 @@ func TestDamagedJournalStopsTheRankByName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	defer cancel()
 	self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool, Nonce: 4711}, Cluster: cfg.Cluster}
 	mons, err := monc.Dial(ctx, monc.Config{Net: c.Network(), Addrs: cfg.MonAddrs, Self: self, Log: zerolog.Nop()})
@@ -437,7 +438,7 @@ func TestDamagedJournalStopsTheRankByName(t *testing.T) {
 	}
 	put(bytes.Repeat([]byte{0x5a}, len(good)))
 	refuses(t, c, []string{"rank 0 is damaged", "capstan status"}, "dev", "up", "--dir", c.Dir)
-	within(t, 20, "status says that the rank is damaged", func() bool {
+	testkit.Await(t, "status says that the rank is damaged", func() bool {
 		s := c.Must("status")
 		return strings.Contains(s, "rank 0 is damaged") && strings.Contains(s, "capstan fs repaired 0")
 	})
@@ -448,7 +449,7 @@ func TestDamagedJournalStopsTheRankByName(t *testing.T) {
 	put(good)
 	c.Must("fs", "repaired", "0")
 	c.Start()
-	within(t, 30, "the file behind the repaired journal", func() bool {
+	testkit.Await(t, "the file behind the repaired journal", func() bool {
 		b, err := os.ReadFile(filepath.Join(m, "x"))
 		return err == nil && string(b) == "x"
 	})
@@ -472,7 +473,7 @@ func TestFullHostDiskUnderOneOSD(t *testing.T) {
 	}
 	t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
 	c.Start()
-	c.WaitClean(60 * time.Second)
+	c.AwaitClean()
 	before := c.Procs()
 	chunk := bytes.Repeat([]byte("0123456789abcdef"), 1<<18)
 	for i := range 4 {
@@ -492,7 +493,7 @@ func TestFullHostDiskUnderOneOSD(t *testing.T) {
 		return out
 	}
 	filled := int64(0)
-	within(t, 60, "osd.1 to be full", func() bool {
+	testkit.Await(t, "osd.1 to be full", func() bool {
 		if n := int64(free(t, dir)) - 8<<20; n > 0 { // leaves less than the OSD keeps for its log and its metadata
 			must(t, unix.Fallocate(int(f.Fd()), 0, filled, n))
 			filled += n
@@ -512,7 +513,7 @@ func TestFullHostDiskUnderOneOSD(t *testing.T) {
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
-	within(t, 60, "the room to be noticed", func() bool { return durable(d, "again", chunk) == nil })
+	testkit.Await(t, "the room to be noticed", func() bool { return durable(d, "again", chunk) == nil })
 	alive(t, c, before)
 	for _, n := range []string{"1", "2", "3", "again"} {
 		if b, err := os.ReadFile(filepath.Join(d, n)); err != nil || !bytes.Equal(b, chunk) {

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,11 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Two mounts are busy in two directories of rank 0, and rank 1 has nothing to do: the balancer moves one of
@@ -56,11 +57,12 @@ func TestABusyDirectoryMovesByItself(t *testing.T) {
 	moved := func() bool {
 		return strings.Contains(c.Must("balance", "history", "--dir", c.Dir), "rank 0 → 1") && strings.Contains(c.Must("fs", "subtrees", "--dir", c.Dir), "rank 1   /")
 	}
-	for end := time.Now().Add(2 * time.Minute); !moved() && !t.Failed(); time.Sleep(500 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Error("nothing moves\n", c.Must("balance", "status", "--dir", c.Dir), c.Must("balance", "history", "--dir", c.Dir))
+	testkit.Await(t, "a move to rank 1", func() error {
+		if moved() || t.Failed() {
+			return nil
 		}
-	}
+		return errors.New(c.Must("balance", "status", "--dir", c.Dir) + c.Must("balance", "history", "--dir", c.Dir))
+	})
 	history := c.Must("balance", "history", "--dir", c.Dir)
 	var before [4]int64
 	for _, rank := range []int{1, 0} {
@@ -68,7 +70,7 @@ func TestABusyDirectoryMovesByItself(t *testing.T) {
 		for i := range made {
 			before[i] = made[i].Load()
 		}
-		within(t, 120, "all go on after a rank has died", func() bool {
+		testkit.Await(t, "all go on after a rank has died", func() bool {
 			for i := range made {
 				if made[i].Load() < before[i]+20 {
 					return t.Failed()
@@ -135,14 +137,14 @@ func TestABusyDirectoryIsSharedByItself(t *testing.T) {
 		}
 		return string(buf[:max(n, 0)])
 	}
-	within(t, 120, "the directory is both ranks'", func() bool { return t.Failed() || shared() == "2" })
+	testkit.Await(t, "the directory is both ranks'", func() bool { return t.Failed() || shared() == "2" })
 	t.Log(c.Must("balance", "history", "--dir", c.Dir))
 	var before [4]int64
 	for i := range made {
 		before[i] = made[i].Load()
 	}
 	c.Kill(held[1])
-	within(t, 120, "all go on after a rank has died", func() bool {
+	testkit.Await(t, "all go on after a rank has died", func() bool {
 		for i := range made {
 			if made[i].Load() < before[i]+50 {
 				return t.Failed()

@@ -24,6 +24,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/base/batchio"
 	"github.com/capstan-fs/capstan/internal/doctest"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // listing returns the code in one language below a heading of the manual.
@@ -210,14 +211,14 @@ func TestBatchFileRefusesMisuse(t *testing.T) {
 	memory := func() int { return mountCounter(t, c, b, "mount_batch_memory_bytes") }
 	must(t, f.Submit(slices.Repeat(whole("f"), batchio.MaxQueued)...))
 	wantErr("one item too many", f.Submit(whole("g")...), unix.ENOBUFS)
-	within(t, 30, "results wait", func() bool { return batchedItems(t, c, b) > 10 })
+	testkit.Await(t, "results wait", func() bool { return batchedItems(t, c, b) > 10 })
 	must(t, os.WriteFile(a+"/d/f", []byte("new"), 0o644))
 	wantBatched(t, b, "d/f", 0, "new")
 	if n := memory(); n > 21<<20 {
 		t.Errorf("it keeps %d bytes", n)
 	}
 	must(t, f.Close())
-	within(t, 30, "the memory is free", func() bool { return memory() == 0 })
+	testkit.Await(t, "the memory is free", func() bool { return memory() == 0 })
 
 	f, err = batchio.Open(b + "/d")
 	must(t, err)
@@ -236,10 +237,10 @@ func TestBatchesCountAsUse(t *testing.T) {
 	c.Must("rate", "set", "user", "1001", "--bytes", "64KiB")
 	reader := scriptOf(1001, b, `cd "$1"; while :; do `+cat+` . f f >/dev/null; done`)
 	keepRunning(t, reader)
-	within(t, 60, "a new access time on another host", func() bool { return sh(t, a, "find f -atime -1") != "" })
+	testkit.Await(t, "a new access time on another host", func() bool { return sh(t, a, "find f -atime -1") != "" })
 	saysEventually(t, c, []string{"the rate limit of user 1001"}, "why")
 	c.Must("rate", "set", "user", "1001", "--bytes", "4MiB")
-	within(t, 60, "the user's bytes in top", func() bool {
+	testkit.Await(t, "the user's bytes in top", func() bool {
 		var frame printed.Frame
 		must(t, json.Unmarshal([]byte(c.Must("top", "--by", "user", "--json")), &frame))
 		return slices.ContainsFunc(frame.Tables[0].Rows, func(row printed.TopRow) bool { return row.Read > 0 })

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // changes is a file that one mount changes step by step, while descriptors of another one, opened before, read it.
@@ -187,9 +187,7 @@ func TestReadsShowWhatOthersHaveWritten(t *testing.T) {
 			loop("stat", func() error { _, err := os.Stat(filepath.Join(b, name)); return err })
 			loop("fstat", func() error { _, err := fs[0].Stat(); return err })
 			for n := int64(1); n < steps && !t.Failed(); n++ {
-				for ch.quiet.Load() < n-1 && !t.Failed() {
-					time.Sleep(100 * time.Microsecond)
-				}
+				testkit.Await(t, "the readers", func() bool { return ch.quiet.Load() >= n-1 || t.Failed() })
 				if err := ch.step(n, func() error { return s.write(ch, n) }); err != nil {
 					t.Error(err)
 				}

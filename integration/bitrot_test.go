@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 )
@@ -97,7 +96,7 @@ func TestBitRotIsHealed(t *testing.T) {
 	if err != nil || !bytes.Equal(got, data) {
 		t.Fatalf("%d bytes, %v", len(got), err)
 	}
-	c.WaitClean(30 * time.Second)
+	c.AwaitClean()
 	first := deepScrub(t, c)
 	if first.Unsure != 0 || first.Differ != 0 {
 		t.Fatalf("%+v", first)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mds"
 )
 
@@ -61,7 +62,7 @@ func awaitPurge(t *testing.T, c *harness.Cluster, paths ...string) func() {
 	}
 	return func() {
 		for path, ino := range inos {
-			within(t, 30, path+" is purged", func() bool {
+			testkit.Await(t, path+" is purged", func() bool {
 				_, err := c.Run("caps", ino)
 				return err != nil
 			})
@@ -97,11 +98,11 @@ func TestRecalledCapsComeBackWhileTheKernelKnowsTheInodes(t *testing.T) {
 		for i := range 370 {
 			must(t, os.MkdirAll(filepath.Join(a, fmt.Sprint(i), "d/d"), 0o755))
 		}
-		within(t, 30, "caps are given back", func() bool {
+		testkit.Await(t, "caps are given back", func() bool {
 			return !slices.ContainsFunc(rankUsages(t, c), func(u rankUsage) bool { return u.Memory.Caps > 1010 })
 		})
 		if os.Getenv("CAPSTAN_TEST_RANKS") == "" { // with several, its rank may be under the limit
-			within(t, 30, "the oldest file's cap is given back", func() bool {
+			testkit.Await(t, "the oldest file's cap is given back", func() bool {
 				for range 50 { // its flush may have made it younger than the first directories
 					_, err := os.MkdirTemp(a, "")
 					must(t, err)
@@ -185,7 +186,7 @@ func TestStoppedOSDsThrottleUpdatesAndEvictNobody(t *testing.T) {
 	must(t, errors.Join(err, writer.Start()))
 	_, err = io.WriteString(input, "da")
 	must(t, err)
-	within(t, 30, "the first write", func() bool {
+	testkit.Await(t, "the first write", func() bool {
 		st, err := os.Stat(b + "/buffered")
 		return err == nil && st.Size() == 2
 	})
@@ -206,7 +207,7 @@ func TestStoppedOSDsThrottleUpdatesAndEvictNobody(t *testing.T) {
 		}
 		return nil
 	})
-	within(t, 30, "health reports throttling", func() bool {
+	testkit.Await(t, "health reports throttling", func() bool {
 		out, err := c.Run("health")
 		return err != nil && strings.Contains(out, "RANK_THROTTLED")
 	})

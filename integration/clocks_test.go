@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -49,7 +50,7 @@ func TestHealthNamesAMountWithAWrongClock(t *testing.T) {
 	must(t, rank.Conn().SendNow(0, &wire.SessionOpen{Instance: h.self.Instance, Host: "late:/mnt"}))
 
 	var report string
-	within(t, 30, "a warning", func() bool {
+	testkit.Await(t, "a warning", func() bool {
 		must(t, rank.Conn().SendNow(0, &wire.Renew{Seq: 1, ClockSkewMs: -3600_000}))
 		report, err = c.Run("health")
 		return err != nil && strings.Contains(report, "the clock of late:/mnt is 1h0m0s behind that of mon.a")

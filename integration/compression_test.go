@@ -8,12 +8,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/mixed"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 )
 
@@ -66,7 +66,7 @@ func TestLongCompressedPoolKeepsItsFiles(t *testing.T) {
 	}
 	var estimate poolEstimate
 	var before map[string]string
-	within(t, 30, "the OSDs and the rank have counted the files", func() bool {
+	testkit.Await(t, "the OSDs and the rank have counted the files", func() bool {
 		estimate = resultOf[poolEstimate](t, c, "pool", "estimate", "data")
 		before = sizesOf(t, c, files)
 		return estimate.Stored > 22<<20+60_000 && before["rbytes"] == fmt.Sprint(size+7<<20+50_000)
@@ -120,7 +120,7 @@ func TestLongCompressedPoolKeepsItsFiles(t *testing.T) {
 		t.Errorf("osd fsck misses %d rotten frames:\n%s", rotted, out)
 	}
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	if found := deepScrub(t, c); found.Bad == 0 || found.Unsure != 0 {
 		t.Errorf("the scrub after %d frames have rotted: %+v", rotted, found)
 	}
@@ -129,11 +129,11 @@ func TestLongCompressedPoolKeepsItsFiles(t *testing.T) {
 		c.Kill(name)
 		wantStored(t, c, name+" is down", files)
 		c.Must("osd", "out", name)
-		c.WaitClean(time.Minute)
+		c.AwaitClean()
 		awaitCoding(t, c, "rebuilt", compressedAtLeast(16<<20))
 	}
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 
 	c.Must("pool", "set", "data", "ec", "3+2")
 	awaitCoding(t, c, "encoded", func(s mon.PoolCoding) bool {
@@ -173,7 +173,7 @@ func TestLongCompressionOfAFullCluster(t *testing.T) {
 	c.Must("pool", "set", "data", "compress", "on")
 	awaitCoding(t, c, "compressed without waiting for ec_after", func(s mon.PoolCoding) bool { return s.Compression.Bytes > 0 })
 	c.Must("config", "set", "ec_after", "1ms")
-	within(t, 90, "the pool holds a third more", func() bool { return write() == nil && len(files) > full*4/3 })
+	testkit.Await(t, "the pool holds a third more", func() bool { return write() == nil && len(files) > full*4/3 })
 
 	c.Must("pool", "set", "data", "compress", "off")
 	awaitCoding(t, c, "expanding pauses", func(s mon.PoolCoding) bool { return s.Waits == "an OSD is nearly full" })

@@ -13,6 +13,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
@@ -87,11 +88,10 @@ func TestCopy(t *testing.T) {
 		}
 		cmd := exec.Command(harness.Binary(t), "copy", "--jobs=4", src, dst)
 		must(t, cmd.Start())
-		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
-			if entries, err := os.ReadDir(dst); err == nil && len(entries) > 0 {
-				break
-			}
-		}
+		testkit.Await(t, "the first copied file", func() bool {
+			entries, err := os.ReadDir(dst)
+			return err == nil && len(entries) > 0
+		})
 		must(t, cmd.Process.Kill())
 		t.Log("the first run:", cmd.Wait())
 		if s := run(t, src, dst); s.Files+s.Unchanged != 100 {

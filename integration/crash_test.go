@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // ledger is what a load knows to be durable: name → bytes.
@@ -54,11 +55,13 @@ func (l *ledger) fill(dir string, worker int, stop <-chan struct{}) {
 // await waits until n files are durable.
 func (l *ledger) await(t *testing.T, n int) {
 	t.Helper()
-	within(t, 60, "files become durable", func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return len(l.want) >= n
-	})
+	testkit.Await(t, "files become durable", func() bool { return l.count() >= n })
+}
+
+func (l *ledger) count() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.want)
 }
 
 func durable(dir, name string, b []byte) error {
@@ -149,16 +152,13 @@ func TestMountSurvivesRestartOfEachDaemon(t *testing.T) {
 	for _, victim := range []string{"osd.1", "mds.a", "mon.a"} {
 		sub := mkdir(t, filepath.Join(d, victim))
 		l, halt := load(sub, 2)
-		time.Sleep(time.Second)
+		l.await(t, 20)
 		c.Kill(victim)
 		time.Sleep(500 * time.Millisecond)
 		c.Start()
-		time.Sleep(2 * time.Second)
+		l.await(t, l.count()+20)
 		halt()
 		l.check(t, sub)
-		if len(l.want) == 0 {
-			t.Fatalf("nothing was written around the restart of %s", victim)
-		}
 		if err := os.WriteFile(filepath.Join(sub, "after"), []byte("x"), 0o644); err != nil {
 			t.Fatalf("after the restart of %s: %v", victim, err)
 		}
@@ -182,7 +182,7 @@ func TestOSDWithAnEmptyDiskIsFilledAgain(t *testing.T) {
 	time.Sleep(time.Second)
 	l.await(t, 20)
 	halt()
-	c.WaitClean(60 * time.Second)
+	c.AwaitClean()
 	// The others go: what is read now comes from the one that was filled.
 	c.Unmount(m)
 	m = c.Mount()

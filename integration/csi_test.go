@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
@@ -22,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // csiDriver is a `capstan csi` process, and the calls that Kubernetes makes for a claim.
@@ -61,7 +61,7 @@ func (d *csiDriver) start() {
 		must(d.t, errors.Join(cmd.Process.Kill(), conn.Close()))
 		_ = cmd.Wait() // reports the signal
 	}
-	within(d.t, 60, "the driver answers", func() bool { return exec.Command(harness.Binary(d.t), "kube", "probe", d.endpoint).Run() == nil })
+	testkit.Await(d.t, "the driver answers", func() bool { return exec.Command(harness.Binary(d.t), "kube", "probe", d.endpoint).Run() == nil })
 	d.ControllerClient, d.NodeClient = spec.NewControllerClient(conn), spec.NewNodeClient(conn)
 	must(d.t, csiErr(d.NodeGetInfo(d.t.Context(), &spec.NodeGetInfoRequest{})))
 }
@@ -107,7 +107,7 @@ func (d *csiDriver) unpublish(id, pod string) error {
 }
 
 func (d *csiDriver) awaitHealth(id, reason string) {
-	within(d.t, 90, "the volume is reported as "+reason, func() bool {
+	testkit.Await(d.t, "the volume is reported as "+reason, func() bool {
 		r, err := d.NodeGetVolumeHealth(d.t.Context(), &spec.NodeGetVolumeHealthRequest{VolumeId: id})
 		must(d.t, err)
 		return len(r.VolumeHealth.HealthStatuses) == 1 && r.VolumeHealth.HealthStatuses[0].Reason == reason
@@ -173,7 +173,7 @@ func TestCSIVolumesUseTheNodesDiskCache(t *testing.T) {
 	d := startCSI(t, harness.Up(t), "node1")
 	id := d.create("data")
 	must(t, errors.Join(d.attach(id), d.stage(id), writeSynced(d.path("stage/f"), treeFile(1))))
-	within(t, 30, "an entry in the cache", func() bool {
+	testkit.Await(t, "an entry in the cache", func() bool {
 		return sh(t, d.dir, "dd if=stage/f iflag=nocache count=0 status=none; cat stage/f >/dev/null; find cache -mindepth 3") != ""
 	})
 	must(t, d.unstage(id))
@@ -221,9 +221,9 @@ func TestCSIRepeatsCallsAfterACrash(t *testing.T) {
 	// The driver dies at about the time that it starts the mount command.
 	done := make(chan error, 1)
 	go func() { done <- d.stage(id) }()
-	for len(done) == 0 && csiErr(os.Stat(d.path("sock.state/volumes/data/mount.log"))) != nil {
-		time.Sleep(time.Millisecond)
-	}
+	testkit.Await(t, "the mount command", func() bool {
+		return len(done) > 0 || csiErr(os.Stat(d.path("sock.state/volumes/data/mount.log"))) == nil
+	})
 	d.kill()
 	t.Log("the first call ended with:", <-done)
 	d.start()

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func (d *csiDriver) createFrom(name string, source *spec.VolumeContentSource, parameters map[string]string) error {
@@ -81,7 +82,7 @@ func TestCSIReadsASnapshotWithoutAClone(t *testing.T) {
 
 	// The pod outlasts the source, its snapshot and the mount's process.
 	must(t, errors.Join(d.delete(id), csiErr(d.DeleteSnapshot(t.Context(), &spec.DeleteSnapshotRequest{SnapshotId: r.Snapshot.SnapshotId}))))
-	within(t, 60, "the source is emptied", func() bool { return sh(t, m, "ls -A volumes/.removed.data.*") == "" })
+	testkit.Await(t, "the source is emptied", func() bool { return sh(t, m, "ls -A volumes/.removed.data.*") == "" })
 	c.Must("mount", "--takeover", d.path("stage"))
 	must(t, errors.Join(csiErr(held.ReadDir(0)), held.Close()))
 	wantListing(t, d.path("pod"), want)
@@ -89,7 +90,7 @@ func TestCSIReadsASnapshotWithoutAClone(t *testing.T) {
 	wantListing(t, d.path("stage"), want)
 
 	must(t, errors.Join(d.unstage("backup"), d.detach("backup", d.node), d.delete("backup")))
-	within(t, 60, "nothing is left", func() bool { return sh(t, m, "ls -A volumes") == "" })
+	testkit.Await(t, "nothing is left", func() bool { return sh(t, m, "ls -A volumes") == "" })
 	awaitNoSnapshots(t, c)
 }
 
@@ -116,7 +117,7 @@ func TestCSIChoosesAndChangesThePool(t *testing.T) {
 	d.wantCode(codes.AlreadyExists, d.createFrom("moved", csiVolume(id), map[string]string{"pool": "data"}))
 	d.wantCode(codes.InvalidArgument, d.createFrom("typo", nil, map[string]string{"pool": "fats"}))
 	d.wantCode(codes.InvalidArgument, csiErr(d.GetCapacity(t.Context(), &spec.GetCapacityRequest{Parameters: map[string]string{"pool": "fats"}})))
-	within(t, 60, "one replica has more room than the default pool", func() bool {
+	testkit.Await(t, "one replica has more room than the default pool", func() bool {
 		fast, fastErr := d.GetCapacity(t.Context(), &spec.GetCapacityRequest{Parameters: map[string]string{"pool": "fast"}})
 		plain, plainErr := d.GetCapacity(t.Context(), &spec.GetCapacityRequest{})
 		must(t, errors.Join(fastErr, plainErr))
@@ -139,7 +140,7 @@ func TestCSIDiscardsTheCloneOfAKilledController(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- d.createFrom("copy", csiVolume(id), nil) }()
 	const left = "ls -A volumes volumes/data/.snap | grep clone || true"
-	within(t, 60, "the clone has its directory and snapshot", func() bool { return len(strings.Fields(sh(t, m, left))) == 2 })
+	testkit.Await(t, "the clone has its directory and snapshot", func() bool { return len(strings.Fields(sh(t, m, left))) == 2 })
 
 	// Another replica leaves a running clone alone.
 	other := startCSI(t, c, "node2")
@@ -150,7 +151,7 @@ func TestCSIDiscardsTheCloneOfAKilledController(t *testing.T) {
 	}
 	d.conf = c.Conf()
 	d.start()
-	within(t, 120, "both are gone", func() bool { return sh(t, m, left) == "" })
+	testkit.Await(t, "both are gone", func() bool { return sh(t, m, left) == "" })
 }
 
 // releasesWithoutAdoption have volumes, but no adopted ones.

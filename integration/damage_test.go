@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -152,7 +153,7 @@ func (d *damagedTree) runMDS(name string) *exec.Cmd {
 }
 
 func (d *damagedTree) repairOffline(finding string) {
-	within(d.t, 60, "the repair", func() bool {
+	testkit.Await(d.t, "the repair", func() bool {
 		out, err := d.c.Run("fsck", "--repair", "--undo-log", d.t.TempDir()+"/undo")
 		d.t.Log(out)
 		if exitCode(err) != 8 && !strings.Contains(out, finding) {
@@ -221,7 +222,7 @@ func TestADamagedFileIsNotCopiedAndIsRestoredFromItsSnapshot(t *testing.T) {
 	sh(t, m, "rmdir d/.snap/damaged d/.snap/whole")
 	awaitNoSnapshots(t, c)
 	says(t, c, []string{"no damage is known"}, "damage", "ls")
-	within(t, 60, "health without the damage", func() bool {
+	testkit.Await(t, "health without the damage", func() bool {
 		out, err := c.Run("health")
 		return exitCode(err) < 2 && !strings.Contains(out, "OBJECT_DAMAGED")
 	})
@@ -303,7 +304,7 @@ func (d *damagedTree) whileRank0Serves(repair func(mount string)) {
 			return
 		}
 	}()
-	within(t, 60, "work on rank 0", func() bool { return unix.Access(m+"/safe/last", unix.F_OK) == nil })
+	testkit.Await(t, "work on rank 0", func() bool { return unix.Access(m+"/safe/last", unix.F_OK) == nil })
 	repair(m)
 	close(stop)
 	must(t, <-done)
@@ -345,11 +346,11 @@ func TestLostShardsStayListedInASnapshot(t *testing.T) {
 	sh(t, m, write+"; mkdir .snap/s")
 	c.Unmount(m)
 	awaitCoding(t, c, "encoded", encodedAtLeast(4<<20-4096))
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	c.Kill("osd.0", "osd.1")
 	sh(t, c.Dir, "rm -r osd.0 osd.1")
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	saysEventually(t, c, []string{"/f: shards-lost"}, "damage", "ls")
 
 	sh(t, c.Mount(), write)

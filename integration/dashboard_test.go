@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/browser"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // startDashboard returns the address that `capstan dashboard` prints.
@@ -42,17 +43,14 @@ type dashboardPage struct {
 // await waits until the visible text of the elements that a selector matches has all the words.
 func (p dashboardPage) await(selector string, words ...string) {
 	p.t.Helper()
-	end := time.Now().Add(time.Minute)
-	for i := 0; i < len(words); {
-		text := p.Eval(fmt.Sprintf(`[...document.querySelectorAll(%q)].filter(e => e.checkVisibility()).map(e => e.textContent)`, selector))
-		if strings.Contains(text, words[i]) {
-			i++
-		} else {
-			time.Sleep(200 * time.Millisecond)
-			if time.Now().After(end) {
-				leash.Timeoutf(p.t, "%s never has %q, but %q; problems: %q", selector, words[i], text, p.Problems)
+	for _, word := range words {
+		testkit.Await(p.t, word+" in "+selector, func() error {
+			text := p.Eval(fmt.Sprintf(`[...document.querySelectorAll(%q)].filter(e => e.checkVisibility()).map(e => e.textContent)`, selector))
+			if !strings.Contains(text, word) {
+				return fmt.Errorf("it has %q; problems: %q", text, p.Problems)
 			}
-		}
+			return nil
+		})
 	}
 }
 
@@ -130,7 +128,7 @@ func TestDashboardInABrowser(t *testing.T) {
 		t.Errorf("images, control characters and address: %s", got)
 	}
 	p.Window(360, 700, "dark")
-	within(t, 30, "the page fits a narrow window", func() bool { return p.Eval("document.documentElement.scrollWidth <= innerWidth") == "true" })
+	testkit.Await(t, "the page fits a narrow window", func() bool { return p.Eval("document.documentElement.scrollWidth <= innerWidth") == "true" })
 	p.Window(1280, 900, "light")
 	p.submit("#path", "/no/such")
 	p.await("#inode", "no such name")
@@ -232,7 +230,7 @@ func mountProcessOf(t *testing.T, c *harness.Cluster, mnt string) int {
 // awaitState asks a dashboard for its state until that has the text.
 func awaitState(t *testing.T, client *http.Client, origin, token, text string) {
 	t.Helper()
-	within(t, 60, "the state has "+text, func() bool {
+	testkit.Await(t, "the state has "+text, func() bool {
 		request, err := http.NewRequest(http.MethodGet, origin+"api/state", nil)
 		must(t, err)
 		request.Header.Set("Authorization", "Bearer "+token)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Two mounts each hold a lock and wait for the other's, and the two files belong to different ranks, of which none sees both waits.
@@ -49,7 +50,7 @@ func TestACircleOfLocksOverRanks(t *testing.T) {
 		for i := range said {
 			said[i] = make(chan error, 1)
 			go func() { said[i] <- lock(files[i][1-i], unix.F_SETLKW, unix.F_WRLCK) }()
-			within(t, 30, "a request waits", func() bool {
+			testkit.Await(t, "a request waits", func() bool {
 				_, waiting := fileLocks(t, c, filepath.Join(mounts[i], names[1-i]), "--rank", []string{"1", "0"}[i])
 				return len(waiting) == 1 || len(said[0])+len(said[1]) > 0
 			})
@@ -63,7 +64,7 @@ func TestACircleOfLocksOverRanks(t *testing.T) {
 		case err = <-said[0]:
 		case err = <-said[1]:
 			refused = 1
-		case <-time.After(2 * time.Minute):
+		case <-time.After(testkit.TimeLeft(t)):
 			t.Fatal("both wait for ever")
 		}
 		if !errors.Is(err, syscall.EDEADLK) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // With these timeouts only the guard's report can free what the mount holds within the test's time.
@@ -98,7 +99,7 @@ func TestEvictedMountWritesBackAndListsTheRest(t *testing.T) {
 	if len(rows) != 2 || !strings.HasSuffix(rows[1], "data  100000  "+a+`/theirs/con\ntested`) {
 		t.Errorf("capstan lost prints %q", rows)
 	}
-	within(t, 30, "the event of the loss", func() bool {
+	testkit.Await(t, "the event of the loss", func() bool {
 		return strings.Contains(c.Must("events", "--conf", c.Conf(), "--kind", "client"), `lost: data of "/theirs/con`)
 	})
 }

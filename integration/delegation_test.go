@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func asyncOps(t *testing.T, c *harness.Cluster, mnt string) int {
@@ -168,7 +169,7 @@ func TestAsyncOperationsAreSeenAtOnce(t *testing.T) {
 		"move":   func(top string) bool { return setPin(top, "1") == nil && countNames(t, top+"/d") == files },
 	} {
 		round := 0
-		within(t, 60, name+": operations are asynchronous", func() bool {
+		testkit.Await(t, name+": operations are asynchronous", func() bool {
 			round++
 			top := fmt.Sprint(name, round)
 			dir := mkdir(t, filepath.Join(mkdir(t, filepath.Join(a, top)), "d"))

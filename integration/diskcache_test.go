@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -48,7 +49,7 @@ func TestDiskCacheSurvivesARemountAndNeverMisleads(t *testing.T) {
 		if epoch() == 0 {
 			t.Errorf("%s: nothing was read from the OSDs", change)
 		}
-		within(t, 20, change+": an epoch without the OSDs", func() bool { return epoch() == 0 })
+		testkit.Await(t, change+": an epoch without the OSDs", func() bool { return epoch() == 0 })
 	}
 	if out := sh(t, cache, `find . -mindepth 1 -perm /077; grep -rl readable . || true`); out != "" {
 		t.Errorf("others could read:\n%s", out)
@@ -75,7 +76,7 @@ func TestDiskCacheWithoutRoomCostsOnlySpeed(t *testing.T) {
 			t.Fatalf("filling the disk: %v", err)
 		}
 		mnt := c.Mount("-o", "cache_dir="+cache)
-		within(t, 60, fmt.Sprint("step ", i, ": a failure is counted, or data is stored"), func() bool {
+		testkit.Await(t, fmt.Sprint("step ", i, ": a failure is counted, or data is stored"), func() bool {
 			sh(t, local, `for f in $(seq 0 $2); do dd if="$1"/$f iflag=nocache count=0; cmp $f "$1"/$f; done`, mnt, fmt.Sprint(i))
 			return full && mountCounter(t, c, mnt, "mount_disk_cache_errors_total") > 0 || !full && cacheBytes(t, c, mnt, "stored") > 0
 		})
@@ -91,7 +92,7 @@ func TestDiskCacheBelongsToOneKey(t *testing.T) {
 	c.Must("volume", "key", "v", "--out", key)
 	own := c.Mount("--conf", key, "-o", "cache_dir="+dir)
 	must(t, writeSynced(own+"/f", data))
-	within(t, 20, "the writer caches its own file", func() bool {
+	testkit.Await(t, "the writer caches its own file", func() bool {
 		sh(t, own, "dd if=f iflag=nocache count=0")
 		_, err := c.Run("warmup", own)
 		return err == nil && cacheBytes(t, c, own, "stored") >= len(data)
@@ -157,13 +158,13 @@ func TestLongSecondEpochWaitsForNoServer(t *testing.T) {
 		return waits <= files/20 && reads == 0 && woken >= leastWoken
 	}
 	mnt := c.Mount("--conf", key, "-o", "cache_dir="+cache)
-	within(t, 60, "a complete warmup", func() bool {
+	testkit.Await(t, "a complete warmup", func() bool {
 		out, err := c.Run("warmup", mnt)
 		t.Log(out, err)
 		return err == nil
 	})
-	within(t, 60, "an epoch with dormant caps", func() bool { return epoch(mnt, files/4) })
-	within(t, 60, "an epoch on a new mount", func() bool {
+	testkit.Await(t, "an epoch with dormant caps", func() bool { return epoch(mnt, files/4) })
+	testkit.Await(t, "an epoch on a new mount", func() bool {
 		c.Unmount(mnt)
 		mnt = c.Mount("--conf", key, "-o", "cache_dir="+cache)
 		return epoch(mnt, 0)
@@ -191,7 +192,7 @@ func TestLongDormantCapsEndBeforeAMigration(t *testing.T) {
 			}
 		}
 		before := mountCounter(t, c, b, "mount_woken_caps_total")
-		within(t, 60, "dormant caps after "+move, func() bool {
+		testkit.Await(t, "dormant caps after "+move, func() bool {
 			for i := range files {
 				if i%25 == 0 {
 					wantContents(t, path(b, i), fmt.Append(nil, round))

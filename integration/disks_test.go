@@ -11,9 +11,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func mustExec(t *testing.T, program string, args ...string) string {
@@ -72,7 +72,7 @@ func TestOSDOnRawDevice(t *testing.T) {
 		must(t, cmd.Start())
 		kill = sync.OnceFunc(func() { t.Log(cmd.Process.Kill(), cmd.Wait()) })
 		t.Cleanup(kill)
-		within(t, 60, "osd.1 to start", func() bool {
+		testkit.Await(t, "osd.1 to start", func() bool {
 			_, err := c.Run("daemon", "--dir", filepath.Dir(dir), "osd.1", "status")
 			return err == nil
 		})
@@ -181,7 +181,7 @@ func fillHostUnderOSDs(t *testing.T, host string) {
 		must(t, os.Symlink(host+name, c.Dir+name))
 	}
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	a, b := c.Mount("--dirty-expire", "1m"), c.Mount()
 	f, err := os.Create(a + "/file")
 	must(t, err)
@@ -192,7 +192,7 @@ func fillHostUnderOSDs(t *testing.T, host string) {
 
 	filler, err := os.Create(host + "/filler")
 	must(t, err)
-	within(t, 60, "the volume to be full", func() bool {
+	testkit.Await(t, "the volume to be full", func() bool {
 		for err = nil; err == nil; {
 			_, err = filler.Write(piece)
 		}
@@ -212,6 +212,6 @@ func fillHostUnderOSDs(t *testing.T, host string) {
 	must(t, os.Remove(b+"/file"))
 
 	must(t, os.Remove(filler.Name()))
-	within(t, 60, "room for new data", func() bool { return os.WriteFile(a+"/again", piece, 0o644) == nil })
+	testkit.Await(t, "room for new data", func() bool { return os.WriteFile(a+"/again", piece, 0o644) == nil })
 	wantFileData(t, b+"/again", piece)
 }

@@ -120,11 +120,6 @@ func wantAnswer(t *testing.T, on *harness.Node, command, text string) {
 	}
 }
 
-func awaitSuccess(t *testing.T, on *harness.Node, command string) {
-	t.Helper()
-	site.AwaitFor(t, 3*time.Minute, 300*time.Millisecond, func() error { return site.Shell(on, command) })
-}
-
 func siteOptions(t *testing.T, encrypted bool) site.Options {
 	harness.Need(t, "setfattr")
 	return site.Options{Disks: true, Encrypted: encrypted, OSDSize: "128MiB", Limit: 8 * time.Minute, Settings: `ec_after = "500ms"`,
@@ -294,9 +289,9 @@ func TestRetiringDestroysKeys(t *testing.T) {
 	restart := func(flags string, osdsUp int) {
 		s.Stop(syscall.SIGTERM)
 		s.StartWith(flags)
-		awaitSuccess(t, c.Admin, fmt.Sprintf("capstan server ls | grep -E 'node4 +[^ ]+ +false +[0-9,]+ +%d '", osdsUp))
+		site.AwaitSuccess(t, c.Admin, fmt.Sprintf("capstan server ls | grep -E 'node4 +[^ ]+ +false +[0-9,]+ +%d '", osdsUp))
 	}
-	awaitSuccess(t, c.Admin, "capstan osd df | grep 'osd.3 *up'")
+	site.AwaitSuccess(t, c.Admin, "capstan osd df | grep 'osd.3 *up'")
 	restart("--osd $PWD/var/disk", 2)
 	keys := sealedKeys(t, s, "osd.3", "osd.4")
 	wantKeys := func(when string, want ...string) {
@@ -313,10 +308,10 @@ func TestRetiringDestroysKeys(t *testing.T) {
 	c.Admin.Must("capstan osd drain 4")
 	wantKeys("after the drain, which can be undone", "osd.3", "osd.4")
 	restart("--forget-osd $PWD/var/disk", 1)
-	awaitSuccess(t, s.Node, "grep 'destroyed the key of the retired osd.4' log && rmdir var/disk")
+	site.AwaitSuccess(t, s.Node, "grep 'destroyed the key of the retired osd.4' log && rmdir var/disk")
 	wantKeys("after the disk's retirement", "osd.3")
 
-	awaitSuccess(t, c.Admin, "capstan osd rm 4") // it is refused until the PGs have reported their shards
+	site.AwaitSuccess(t, c.Admin, "capstan osd rm 4") // it is refused until the PGs have reported their shards
 	c.Admin.Must("capstan server retire node4")
 	s.AwaitEnd(site.AnyProcess)
 	wantKeys("after the server's retirement")
@@ -341,7 +336,7 @@ func TestConversionWhileAClientWrites(t *testing.T) {
 	repair()
 
 	client.Must("touch stop")
-	awaitSuccess(t, client.Node, "cat log; test -e stopped")
+	site.AwaitSuccess(t, client.Node, "cat log; test -e stopped")
 	client.Unmount()
 	client.Mount()
 	checkMarkers(client.Node)
@@ -361,7 +356,7 @@ func TestAnOrdinaryUserRunsAnEncryptedTestCluster(t *testing.T) {
 	h := harness.NewLAN(t).Add("node1")
 	const mount = "mount -o loop disk.img var"
 	h.Must("chmod 755 .. && mkfs.ext4 -q -O encrypt -E root_owner=65534:65534 disk.img 512M && mkdir var && " + mount)
-	defer awaitSuccess(t, h, "umount var")
+	defer site.AwaitSuccess(t, h, "umount var")
 	h.Must("capstan encryption new-secret >secret")
 	user := harness.Need(t, "setpriv") + " --reuid 65534 --regid 65534 --clear-groups " + programForUsers(t)
 	up, down := user+" dev up --secure --osds 1 --osd-size 64MiB --dir $PWD/var/dev", user+" dev down --dir $PWD/var/dev"
@@ -369,7 +364,7 @@ func TestAnOrdinaryUserRunsAnEncryptedTestCluster(t *testing.T) {
 
 	h.Must(up + site.SecretFlag)
 	h.Must(down)
-	awaitSuccess(t, h, "umount var")
+	site.AwaitSuccess(t, h, "umount var")
 	h.Must(mount + " && test ! -e var/dev/capstan.conf")
 	h.Must(up)
 	wantAnswer(t, h, user+" encryption status --conf var/dev/capstan.conf", "3 of 3 places are encrypted")

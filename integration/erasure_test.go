@@ -11,12 +11,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -40,7 +40,7 @@ func dataCoding(t *testing.T, c *harness.Cluster) mon.PoolCoding {
 func awaitCoding(t *testing.T, c *harness.Cluster, what string, ok func(mon.PoolCoding) bool) (last mon.PoolCoding) {
 	t.Helper()
 	defer func() { t.Logf("%s: %+v", what, last) }()
-	within(t, 60, what, func() bool {
+	testkit.Await(t, what, func() bool {
 		last = dataCoding(t, c)
 		return last.Counted && ok(last)
 	})
@@ -117,7 +117,7 @@ func TestLongErasureCodedPoolKeepsItsFiles(t *testing.T) {
 	files["big"] = data[:22<<20]
 	wantStored(t, c, "changed", files)
 
-	within(t, 60, "the pool is at rest and splits", func() bool {
+	testkit.Await(t, "the pool is at rest and splits", func() bool {
 		_, err := c.Run("pool", "set", "data", "pg_num", "40")
 		return err == nil
 	})
@@ -129,7 +129,7 @@ func TestLongErasureCodedPoolKeepsItsFiles(t *testing.T) {
 	c.Kill("osd.6", "osd.0")
 	wantStored(t, c, "a holder and the drained OSD are down", files)
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 
 	c.Must("pool", "set", "data", "ec", "off")
 	awaitCoding(t, c, "decoded", func(s mon.PoolCoding) bool { return s.Objects == 0 })
@@ -139,7 +139,7 @@ func TestLongErasureCodedPoolKeepsItsFiles(t *testing.T) {
 // shardHolders returns the OSDs with shards of the first PG that has any.
 func shardHolders(t *testing.T, c *harness.Cluster) (names []string) {
 	t.Helper()
-	within(t, 30, "a PG reports its holders", func() bool {
+	testkit.Await(t, "a PG reports its holders", func() bool {
 		var rows []struct{ Coding *wire.CodingStat }
 		must(t, json.Unmarshal([]byte(c.Must("pg", "ls", "--json")), &rows))
 		for _, r := range rows {
@@ -170,7 +170,7 @@ func TestLongErasureCodedPoolLosesHolders(t *testing.T) {
 	for i := range 7 {
 		rot(t, c, fmt.Sprint("osd.", i), data[3<<20:][:64])
 	}
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	if found := deepScrub(t, c); found.Bad != 1 || found.Unsure != 0 {
 		t.Errorf("the scrub after one shard has rotted: %+v", found)
 	}
@@ -191,13 +191,13 @@ func TestLongErasureCodedPoolLosesHolders(t *testing.T) {
 	c.Unmount(mnt)
 	c.Must("osd", "out", first)
 	awaitCoding(t, c, "rebuilt", encodedAtLeast(4<<20-4096))
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 
 	// Six OSDs are left, so nothing can be rebuilt any more. One at a time, so that replicas recover.
 	for i, name := range shardHolders(t, c)[:3] {
 		c.Kill(name)
 		c.Must("osd", "out", name)
-		c.WaitClean(time.Minute)
+		c.AwaitClean()
 		if i == 1 {
 			wantStored(t, c, "two holders are lost", files)
 		}
@@ -219,7 +219,7 @@ func TestLongErasureCodedPoolLosesHolders(t *testing.T) {
 	if failed < 1 || failed > 3 {
 		t.Errorf("reads of %d of the 4 data shards fail", failed)
 	}
-	within(t, 30, "health names the file", func() bool {
+	testkit.Await(t, "health names the file", func() bool {
 		out, _ := c.Run("health") // it fails because of the warnings
 		return strings.Contains(out, "SHARDS_LOST") && strings.Contains(out, "damaged: /big")
 	})

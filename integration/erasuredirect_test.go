@@ -7,9 +7,9 @@ import (
 	"os"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 type directCounts struct{ DirectWrites, DirectFallbacks, DirectReads uint64 }
@@ -42,7 +42,7 @@ func TestErasureCodedStreamsBypassReplicasAndPrimaries(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "4", "--osd-size", "256MiB", "--balance-every", "0"))
 	c.Must("pool", "set", "data", "ec", "2+2")
 	mnt, files := c.Mount("--dirty-expire=1m"), map[string][]byte{"big": noise(1, size)}
-	within(t, 60, "all objects of a stream are encoded directly", func() bool { // on a busy host, holders can be late
+	testkit.Await(t, "all objects of a stream are encoded directly", func() bool { // on a busy host, holders can be late
 		before := countDirect(t, c, 4)
 		streamTo(t, mnt+"/big", files["big"])
 		after := countDirect(t, c, 4)
@@ -58,7 +58,7 @@ func TestErasureCodedStreamsBypassReplicasAndPrimaries(t *testing.T) {
 	streamTo(t, mnt+"/big", files["big"])
 	storeAt(t, mnt+"/big", []byte("changed"), 5<<20+1)
 	copy(files["big"][5<<20+1:], "changed")
-	within(t, 60, "holders serve reads", func() bool {
+	testkit.Await(t, "holders serve reads", func() bool {
 		wantStored(t, c, "all holders are up", files)
 		return countDirect(t, c, 4).DirectReads > 0
 	})
@@ -73,7 +73,7 @@ func TestErasureCodedStreamsBypassReplicasAndPrimaries(t *testing.T) {
 	}
 	c.Unmount(mnt)
 	c.Must("osd", "out", "osd.3")
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	c.Kill("osd.2")
 	wantStored(t, c, "two holders are down", files)
 	c.Start()

@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // In one night a client is evicted, and an OSD, a rank and the leading monitor die. The log tells the
@@ -67,7 +68,7 @@ func checkMinuteWarnings(t *testing.T, c *harness.Cluster, with, without string)
 	must(t, err)
 	env, err := connect.ToolEnv(cfg)
 	must(t, err)
-	within(t, 40, with+" without "+without, func() bool {
+	testkit.Await(t, with+" without "+without, func() bool {
 		ofStatus, ofDaemons, err := health.BeyondMaps(t.Context(), env)
 		warnings := slices.Concat(ofStatus, ofDaemons)
 		has := func(code string) bool {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A directory that is divided and joined again while two mounts make, rename and remove files in it and a third
@@ -120,7 +121,7 @@ func TestALargeDirectoryChangesItsRank(t *testing.T) {
 	})
 	defer work.Wait()
 	defer stop.Store(true)
-	within(t, 120, "it is rank 1's", func() bool {
+	testkit.Await(t, "it is rank 1's", func() bool {
 		err := setPin(filepath.Join(a, "big"), "1")
 		if err != nil && !errors.Is(err, syscall.EBUSY) {
 			t.Fatal(err)

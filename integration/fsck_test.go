@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -24,7 +25,7 @@ func TestFsckBesideAStormAndAfterADeath(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, name := range []string{"seq", "names"} {
 		mkdir(t, filepath.Join(a, name))
-		cfg := storm.Config{Dirs: []string{filepath.Join(a, name), filepath.Join(b, name)}, Seed: seeds.First(t) + uint64(i), Duration: time.Hour, Patience: time.Minute}
+		cfg := storm.Config{Dirs: []string{filepath.Join(a, name), filepath.Join(b, name)}, Seed: seeds.First(t) + uint64(i), Duration: time.Hour, Patience: stallLimit(time.Minute)}
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
@@ -55,7 +56,7 @@ func TestFsckBesideAStormAndAfterADeath(t *testing.T) {
 	wg.Wait()
 	c.Kill("mds.a")
 	defer c.Start() // the mounts come down with a rank
-	within(t, 60, "fsck of a dead rank", func() bool {
+	testkit.Await(t, "fsck of a dead rank", func() bool {
 		out, err := c.Run("fsck", "--json")
 		var rep struct {
 			Online   bool

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const xattrBytesPerFile = 4 * 64000
@@ -45,7 +46,7 @@ func deleteFromFullDatabase(t *testing.T, c *harness.Cluster, least, most int) {
 	if files*xattrBytesPerFile < least || files == most/xattrBytesPerFile {
 		t.Fatalf("want ENOSPC between %d and %d MiB", least>>20, most>>20)
 	}
-	within(t, 30, "df to show the xattrs", func() bool { return free(t, mnt) < before-uint64(least) })
+	testkit.Await(t, "df to show the xattrs", func() bool { return free(t, mnt) < before-uint64(least) })
 	replaceXattrsWithData(t, mnt, files, least)
 }
 
@@ -56,7 +57,7 @@ func replaceXattrsWithData(t *testing.T, mnt string, files, size int) {
 	}
 	must(t, os.RemoveAll(mnt+"/d"))
 	data := make([]byte, size)
-	within(t, 90, "data fits where the xattrs were", func() bool {
+	testkit.Await(t, "data fits where the xattrs were", func() bool {
 		if free(t, mnt) < uint64(size)*5/4 {
 			return false
 		}

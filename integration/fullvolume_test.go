@@ -13,12 +13,12 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // wayOfWriting puts data into a new file.
@@ -130,7 +130,7 @@ func emptyAndReuse(t *testing.T, dir string) {
 		}
 		must(t, os.Remove(dir+"/"+e.Name()))
 	}
-	within(t, 60, "room for new data", func() bool { return os.WriteFile(dir+"/again", make([]byte, 16<<20), 0o644) == nil })
+	testkit.Await(t, "room for new data", func() bool { return os.WriteFile(dir+"/again", make([]byte, 16<<20), 0o644) == nil })
 }
 
 var smallVolume = []string{"--osd-size", "64MiB", "--session-validity", "3s"}
@@ -149,20 +149,20 @@ func TestSmallOSDAmongLargeOnesKeepsEveryAcceptedWrite(t *testing.T) {
 	must(t, err)
 	must(t, os.WriteFile(c.Conf(), regexp.MustCompile(`(osd_size.*)64MiB`).ReplaceAll(conf, []byte("${1}1GiB")), 0o600))
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	a, b := c.Mount(), c.Mount()
-	within(t, 30, "two OSDs to grow", func() bool { return strings.Count(c.Must("status"), "of 1 GiB used") == 2 })
+	testkit.Await(t, "two OSDs to grow", func() bool { return strings.Count(c.Must("status"), "of 1 GiB used") == 2 })
 	if n := free(t, a); n > 64<<20 {
 		t.Errorf("df promises %d MiB, but every object has a copy on an OSD of 64 MiB", n>>20)
 	}
 	fillFromMounts(t, c, a, b)
-	c.WaitClean(10 * time.Second) // the small one was not dropped
+	c.AwaitClean() // the small one was not dropped
 	emptyAndReuse(t, a)
 }
 
 // OSDs of the first release neither grant space nor list objects.
 func TestSpaceAndSparseFilesAcrossAnUpgrade(t *testing.T) {
-	c := harness.Up(t, harness.Limit(2*time.Minute), harness.WithBinary(harness.ReleaseBinary(t)), harness.Args("--osd-size", "256MiB"))
+	c := harness.Up(t, harness.WithBinary(harness.ReleaseBinary(t)), harness.Args("--osd-size", "256MiB"))
 	old := c.Mount()
 	must(t, sparseFile(t, old+"/short", 2<<30, 0, 1<<30).Close())
 	must(t, sparseFile(t, old+"/long", 0, 0, 15<<40).Close())
@@ -176,8 +176,8 @@ func TestSpaceAndSparseFilesAcrossAnUpgrade(t *testing.T) {
 
 	c.Kill("osd.0", "osd.1", "osd.2", "mds.a")
 	c.Start()
-	c.WaitClean(time.Minute)
-	within(t, 30, "buffering with the new OSDs", func() bool {
+	c.AwaitClean()
+	testkit.Await(t, "buffering with the new OSDs", func() bool {
 		must(t, os.WriteFile(m+"/new", dataBlock, 0o644))
 		return statsOf(t, c, m).Held > 0
 	})

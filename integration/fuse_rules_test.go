@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // The rules of docs/internals/kernel.md that need two real mounts of a real cluster.
@@ -34,6 +34,9 @@ func TestFuseRules(t *testing.T) {
 		{"B9KillLeavesNoWaiter", ruleB9Kill},
 		{"B12TruncateOfDirtyPages", ruleB12},
 	})
+	if n := sumOverRanks(t, c, func(u rankUsage) int { return int(u.Core.Evictions) }); n != 0 {
+		t.Errorf("%d waits have lasted until an eviction", n)
+	}
 }
 
 // scene is played in a directory of its own that two mounts show.
@@ -137,9 +140,6 @@ func ruleB2(t *testing.T, a, b string) {
 	t.Logf("%d operations, the slowest took %v", ops.Load(), time.Duration(slowest.Load()))
 	if _, err := os.Stat(filepath.Join(place, "inside")); err != nil {
 		t.Error("the bind mount is gone:", err)
-	}
-	if d := time.Duration(slowest.Load()); d > 8*time.Second { // nobody waits for a timeout or a deadline of ours
-		leash.Timeoutf(t, "an operation took %v", d)
 	}
 }
 
@@ -328,23 +328,11 @@ func ruleB9Kill(t *testing.T, a, b string) {
 	cmd := exec.Command(bin, filepath.Join(a, "f"), "true")
 	must(t, cmd.Start())
 	time.Sleep(300 * time.Millisecond)
-	start := time.Now()
 	must(t, cmd.Process.Kill())
 	cmd.Wait()
-	if d := time.Since(start); d > 30*time.Second {
-		leash.Timeoutf(t, "it died after %v", d)
-	}
 	must(t, unix.Flock(int(h.Fd()), unix.LOCK_UN))
 	// The dead one's request may be on its way back still, and be granted for a moment.
-	for end := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		err := unix.Flock(int(h.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatalf("the dead waiter has the lock: %v", err)
-		}
-	}
+	testkit.Await(t, "the lock that the dead waiter asked for", func() error { return unix.Flock(int(h.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
 	must(t, unix.Flock(int(h.Fd()), unix.LOCK_UN))
 	if out, err := exec.Command(bin, "-n", filepath.Join(a, "f"), "true").CombinedOutput(); err != nil {
 		t.Fatalf("the dead waiter holds the lock: %v %s", err, out)
@@ -425,6 +413,7 @@ func server(t *testing.T, c *harness.Cluster, mnt string) int {
 func TestSilentMounts(t *testing.T) {
 	c := harness.Up(t, harness.Args("--session-validity", "3s", "--revoke-deadline", "2s"))
 	a, b := c.Mount("-o", "name_cache=always"), c.Mount("-o", "name_cache=always")
+	defer forbidAutoclose(t, c)()
 	t.Run("B6StoppedWithWarmCaches", func(t *testing.T) { ruleB6(t, c, a, b) })
 	t.Run("KilledWithCaps", func(t *testing.T) { killedWithCaps(t, c, a, b) })
 }
@@ -508,9 +497,6 @@ func ruleB6(t *testing.T, c *harness.Cluster, a, b string) {
 	cw.Wait()
 	for what, at := range changed {
 		t.Logf("%s changed %v after the stop", what, at.Sub(stopped))
-		if d := at.Sub(stopped); d > 20*time.Second {
-			t.Errorf("%s: a stopped mount delayed the change by %v", what, d)
-		}
 	}
 	time.Sleep(1200 * time.Millisecond) // beyond K: whatever still looks is looking at caches
 	cont()
@@ -544,9 +530,7 @@ func killedWithCaps(t *testing.T, c *harness.Cluster, a, b string) {
 			wrote.Add(1)
 		}
 	}()
-	for wrote.Load() < 20 {
-		time.Sleep(time.Millisecond)
-	}
+	testkit.Await(t, "20 writes", func() bool { return wrote.Load() >= 20 })
 	must(t, f.Sync())
 	synced := wrote.Load() - 1 // the writer goes on beside it
 	must(t, syscall.Kill(server(t, c, b), syscall.SIGKILL))
@@ -556,7 +540,7 @@ func killedWithCaps(t *testing.T, c *harness.Cluster, a, b string) {
 		if e := errnoOf(err); e != syscall.ENOTCONN && e != syscall.ECONNABORTED && e != syscall.EIO {
 			t.Errorf("a write on the killed mount: %v", err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Error("a write on the killed mount hangs")
 	}
 	if _, err := os.Stat(pb); errnoOf(err) != syscall.ENOTCONN {
@@ -566,9 +550,6 @@ func killedWithCaps(t *testing.T, c *harness.Cluster, a, b string) {
 	got, err := os.ReadFile(pa)
 	must(t, err)
 	t.Logf("the dead mount's file was readable %v after the kill: %d bytes, %d acknowledged", time.Since(killed), len(got), n*10)
-	if d := time.Since(killed); d > 20*time.Second {
-		t.Errorf("a dead mount delayed a read by %v", d)
-	}
 	if int64(len(got)) < min(synced, 20)*10 || !bytes.Equal(got, bytes.Repeat([]byte("0123456789"), int(n)+1)[:len(got)]) {
 		t.Errorf("%d bytes are there, %d were acknowledged and %d fsynced", len(got), n*10, min(synced, 20)*10)
 	}

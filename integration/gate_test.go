@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestNewChangesWaitForTheLastMonitor(t *testing.T) {
@@ -38,12 +39,12 @@ func TestNewChangesWaitForTheLastMonitor(t *testing.T) {
 	must(t, syscall.Kill(pid, syscall.SIGKILL))
 	c.Start()
 	saysEventually(t, c, []string{"3 of 3"}, "status")
-	within(t, 60, "the removal of mon.b", func() bool {
+	testkit.Await(t, "the removal of mon.b", func() bool {
 		out, err := c.Run("mon", "rm", "b")
 		return err == nil || strings.Contains(out, `no monitor "b"`) // a retry after a change of leader
 	})
 	must(t, durable(old, "f", []byte("still served")))
-	within(t, 20, "format 2 for mon.c", func() bool {
+	testkit.Await(t, "format 2 for mon.c", func() bool {
 		meta, err := os.ReadFile(filepath.Join(c.Dir, "mon.c", "capstan.meta"))
 		return err == nil && bytes.Contains(meta, []byte("format = 2"))
 	})

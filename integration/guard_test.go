@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A mount process that is killed while it waits in the kernel cannot die by itself: one thread tells the
@@ -23,7 +24,7 @@ func TestAKilledMountLetsGo(t *testing.T) {
 		pid = p
 	}
 	b, procs := c.Mount(), c.Procs()
-	sh := func(script string) (string, error) { return harness.Ask(time.Minute, "sh", "-c", script) }
+	sh := func(script string) (string, error) { return harness.Ask(testkit.TimeLeft(t), "sh", "-c", script) }
 	if out, err := sh(fmt.Sprintf("dd if=/dev/urandom of=%s/f bs=1M count=64 conv=fsync 2>&1 && cksum < %[1]s/f", b)); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -34,7 +35,7 @@ func TestAKilledMountLetsGo(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer writer.Process.Kill()
-	within(t, 60, "a file open for writing", func() bool {
+	testkit.Await(t, "a file open for writing", func() bool {
 		to, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/5", writer.Process.Pid))
 		return to == filepath.Join(a, "f")
 	})
@@ -52,12 +53,12 @@ func TestAKilledMountLetsGo(t *testing.T) {
 	defer osds(syscall.SIGCONT)
 	read := make(chan error, 1)
 	go func() {
-		out, err := harness.Ask(3*time.Minute, "dd", "if="+a+"/f", "of=/dev/null", "bs=4k", "count=1", "skip=16000")
+		out, err := harness.Ask(testkit.TimeLeft(t), "dd", "if="+a+"/f", "of=/dev/null", "bs=4k", "count=1", "skip=16000")
 		read <- fmt.Errorf("%w %s", err, out)
 	}()
 	// Another host opens it for writing: the page must go.
-	go harness.Ask(3*time.Minute, "sh", "-c", "exec 5<>"+b+"/f")
-	within(t, 60, "a thread that hangs in the kernel", func() bool { return hasState(pid, "D") })
+	go harness.Ask(testkit.TimeLeft(t), "sh", "-c", "exec 5<>"+b+"/f")
+	testkit.Await(t, "a thread that hangs in the kernel", func() bool { return hasState(pid, "D") })
 
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -68,14 +69,14 @@ func TestAKilledMountLetsGo(t *testing.T) {
 		if !strings.Contains(err.Error(), enotconn) {
 			t.Errorf("who was waiting got %v, want ENOTCONN", err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Error("who was waiting for the mount waits on")
 	}
-	if out, err := harness.Ask(time.Minute, "ls", a); err == nil || !strings.Contains(out, enotconn) {
+	if out, err := harness.Ask(testkit.TimeLeft(t), "ls", a); err == nil || !strings.Contains(out, enotconn) {
 		t.Errorf("ls: %v %s, want ENOTCONN", err, out)
 	}
 	osds(syscall.SIGCONT)
-	within(t, 60, "the end of the process", func() bool { return syscall.Kill(pid, 0) != nil || !hasState(pid, "SRD") })
+	testkit.Await(t, "the end of the process", func() bool { return syscall.Kill(pid, 0) != nil || !hasState(pid, "SRD") })
 
 	writer.Process.Kill()
 	writer.Wait()

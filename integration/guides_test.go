@@ -25,6 +25,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/doctest"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // guideRepeatable matches the commands that a reader repeats until the cluster settles.
@@ -79,7 +80,7 @@ type guideShell struct {
 
 func newGuideShell(t *testing.T) *guideShell {
 	binary := harness.Binary(t)
-	leash.Hold(t, 4*time.Minute, func() string { return "a command of the page hangs" })
+	leash.Hold(t, 0, func() string { return "a command of the page hangs" })
 	dir := leash.Dir(t, "guide")
 	sh := &guideShell{t: t, dir: dir}
 	sh.must(os.Symlink(binary, filepath.Join(dir, "capstan")))
@@ -130,20 +131,20 @@ func (sh *guideShell) play(page doctest.Page, step doctest.Step) {
 		return
 	}
 	var first string
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
+	testkit.Await(sh.t, step.Command, func() error {
 		output, failed := sh.run(step.Command)
 		first = cmp.Or(first, output)
 		err := step.Check(output, failed)
-		if err != nil && guideRepeatable.MatchString(step.Command) && time.Now().Before(deadline) {
-			continue
-		}
 		if err != nil && first != output {
 			err = fmt.Errorf("%w\nthe first attempt printed:\n%s", err, first)
 		}
+		if err != nil && guideRepeatable.MatchString(step.Command) {
+			return err
+		}
 		sh.t.Logf("%s:%d\n$ %s\n%s", page.Path, step.Line, step.Command, output)
 		sh.must(err)
-		return
-	}
+		return nil
+	})
 }
 
 // becomeUser lets the user 2001 type the next commands, without a key. /home/alice stands for /mnt/a/home/alice.
@@ -272,12 +273,12 @@ func (s *guideSite) mount(host string) *harness.Node {
 func (s *guideSite) play(page doctest.Page, step doctest.HostStep) {
 	h := s.host(step.Host)
 	command := strings.NewReplacer(" /", " "+h.Dir+"/", "TOKEN", s.token).Replace(step.Command)
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(500 * time.Millisecond) {
+	testkit.Await(s.t, step.Command, func() error {
 		output, exit := h.Run(command)
 		output = strings.ReplaceAll(output, h.Dir, "")
 		err := step.Check(output, exit != nil)
-		if err != nil && guideRepeatable.MatchString(step.Command) && time.Now().Before(deadline) {
-			continue
+		if err != nil && guideRepeatable.MatchString(step.Command) {
+			return err
 		}
 		s.t.Logf("%s:%d\n%s# %s\n%s", page.Path, step.Line, step.Host, step.Command, output)
 		if err != nil {
@@ -286,8 +287,8 @@ func (s *guideSite) play(page doctest.Page, step doctest.HostStep) {
 		if token := joinToken.FindString(output); token != "" {
 			s.token = token
 		}
-		return
-	}
+		return nil
+	})
 }
 
 // startLoad runs until stop is called, which then reads all files through a new mount.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func smallContents(i int) []byte { return bytes.Repeat([]byte{byte('a' + i%26)}, 4096-i%4096) }
@@ -48,7 +49,7 @@ func writeSynced(path string, data []byte) error {
 func awaitInline(t *testing.T, c *harness.Cluster, mnt string) {
 	t.Helper()
 	probe := filepath.Join(mnt, "probe")
-	within(t, 30, "small files are inline", func() bool {
+	testkit.Await(t, "small files are inline", func() bool {
 		before := mountCounter(t, c, mnt, "objecter_ops_total")
 		must(t, errors.Join(writeSynced(probe, []byte("x")), os.Remove(probe)))
 		return mountCounter(t, c, mnt, "objecter_ops_total") == before

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,9 +15,9 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/doctest"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 var joinToken = regexp.MustCompile(`capstan1-\S+`)
@@ -122,15 +123,12 @@ func (w writtenFiles) check(t *testing.T, h *harness.Node) {
 // awaitCommand repeats a command until its output is accepted, whatever its exit status.
 func awaitCommand(t *testing.T, h *harness.Node, command string, accept func(string) bool) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(300 * time.Millisecond) {
-		out, err := h.Run(command)
-		if accept(out) {
-			return
+	testkit.Await(t, h.Name+"# "+command, func() error {
+		if out, err := h.Run(command); !accept(out) {
+			return fmt.Errorf("it still prints (%v):\n%s", err, out)
 		}
-		if time.Now().After(deadline) {
-			leash.Timeoutf(t, "%s# %s still prints (%v):\n%s", h.Name, command, err, out)
-		}
-	}
+		return nil
+	})
 }
 
 func awaitOutput(t *testing.T, h *harness.Node, command, pattern string) {
@@ -151,7 +149,7 @@ func awaitHealthy(t *testing.T, h *harness.Node, servers int) {
 // refusedOn runs a command that must fail and say why.
 func refusedOn(t *testing.T, h *harness.Node, command, why string) string {
 	t.Helper()
-	out, err := h.Run("timeout 60 " + command)
+	out, err := h.Run(command)
 	if err == nil || !strings.Contains(out, why) {
 		t.Fatalf("%s# %s: got %v, want a refusal with %q:\n%s", h.Name, command, err, why, out)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // slurmJobs makes cgroups below the test's own, as Slurm names them. The result starts a script in one.
@@ -36,7 +37,7 @@ func slurmJobs(t *testing.T) func(job int, cmd *exec.Cmd) {
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			t.Skipf("cannot make a cgroup: %v", err)
 		}
-		t.Cleanup(func() { within(t, 20, "an empty cgroup", func() bool { return unix.Rmdir(dir) == nil }) })
+		t.Cleanup(func() { testkit.Await(t, "an empty cgroup", func() bool { return unix.Rmdir(dir) == nil }) })
 	}
 	mkdir(scope)
 	return func(job int, cmd *exec.Cmd) {
@@ -63,7 +64,7 @@ func TestLoadAndLocksHaveTheNamesOfJobs(t *testing.T) {
 
 	saysEventually(t, c, []string{"slurm:43"}, "locks", a+"/scratch/lock")
 	saysEventually(t, c, []string{"in job slurm:43"}, "why")
-	within(t, 60, "a row for each job", func() bool {
+	testkit.Await(t, "a row for each job", func() bool {
 		var frame printed.Frame
 		must(t, json.Unmarshal([]byte(c.Must("top", "--by", "job", "--json")), &frame))
 		rows, ops := map[string]printed.TopRow{}, 0.0
@@ -87,7 +88,7 @@ func TestLoadAndLocksHaveTheNamesOfJobs(t *testing.T) {
 	var url string
 	_, err = fmt.Fscanf(said, "serving %s", &url)
 	must(t, err)
-	within(t, 60, "the metrics of a job", func() bool {
+	testkit.Await(t, "the metrics of a job", func() bool {
 		return regexp.MustCompile(`capstan_job_write_bytes_per_second\{.*jobid="slurm:42".*\} [1-9]`).MatchString(fetch(t, strings.TrimSuffix(url, ",")))
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // The mapping is larger than dirty_max, so the mount cannot tell which of its bytes have changed.
@@ -87,7 +88,7 @@ func TestReaderWaitsForAWriterThatCannotReachAnOSD(t *testing.T) {
 	writer.Must("bash -c 'for i in {1..30}; do head -c 64k /dev/zero >mnt/new$i & done; wait; touch ended' &")
 	reader.Must("bash -c 'until test $(cat mnt/new* | wc -c) = $((30 * 65536)); do sleep 1; done; touch ended' &")
 	named := regexp.MustCompile(`CLIENT_BLOCKED.*` + writer.Name + `.* no answer from osd\.\d`)
-	within(t, 60, "health to name the mount and the OSD", func() bool {
+	testkit.Await(t, "health to name the mount and the OSD", func() bool {
 		out, err := holder.Run("capstan health")
 		return err != nil && named.MatchString(out)
 	})

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -65,7 +66,7 @@ func wantReadBack(t *testing.T, path string, want []byte) {
 
 func awaitFastObjects(t *testing.T, c *harness.Cluster, want int) {
 	t.Helper()
-	within(t, 30, fmt.Sprint(want, " objects in the added pool"), func() bool {
+	testkit.Await(t, fmt.Sprint(want, " objects in the added pool"), func() bool {
 		var pgs []struct {
 			PG      string
 			Objects int

@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // late is a test that is expected to fail.
@@ -26,6 +27,7 @@ func (l *late) Errorf(f string, args ...any) { l.said <- fmt.Sprintf(f, args...)
 // A system call on a mount whose process does not answer hangs for ever. The test's deadline must end it,
 // so that the test fails by itself and the run goes on.
 func TestAHungTestIsFreed(t *testing.T) {
+	harness.NeedMount(t)
 	dumps := t.TempDir()
 	t.Setenv(leash.DumpsEnv, dumps)
 	l := &late{t, make(chan string, 1)}
@@ -45,7 +47,7 @@ func TestAHungTestIsFreed(t *testing.T) {
 		if err == nil {
 			t.Error("a mount whose process is stopped answers")
 		}
-	case <-time.After(2 * time.Minute):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Error("the system call hangs, long after the deadline")
 	}
 	select {
@@ -53,9 +55,9 @@ func TestAHungTestIsFreed(t *testing.T) {
 	default:
 		t.Error("the test would not have failed")
 	}
-	within(t, 60, "the end of its processes", func() bool { return len(c.MountPIDs()) == 0 })
+	testkit.Await(t, "the end of its processes", func() bool { return len(c.MountPIDs()) == 0 })
 	for _, role := range []string{"mon", "osd", "mds", "mount"} {
-		within(t, 60, "the goroutine dump of the "+role, func() bool { return hasDump(t, dumps, role) })
+		testkit.Await(t, "the goroutine dump of the "+role, func() bool { return hasDump(t, dumps, role) })
 	}
 }
 
@@ -87,7 +89,7 @@ func TestDaemonsHoldNobodysPipe(t *testing.T) {
 		must(t, cmd.Run())
 	}
 	w.Close()
-	must(t, r.SetReadDeadline(time.Now().Add(30*time.Second)))
+	must(t, r.SetReadDeadline(time.Now().Add(testkit.TimeLeft(t))))
 	if said, err := io.ReadAll(r); err != nil {
 		t.Errorf("somebody holds it: %v\n%s", err, said)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/capstanfs"
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func connectLibrary(t *testing.T, o capstanfs.Options) *capstanfs.FS {
@@ -60,7 +61,7 @@ func TestLibraryBesideMount(t *testing.T) {
 		}
 		before := totalCaps(t, c)
 		must(t, other.RemoveAll("refs"))
-		within(t, 20, "the caps of removed files are released", func() bool { return totalCaps(t, c) <= before-150 })
+		testkit.Await(t, "the caps of removed files are released", func() bool { return totalCaps(t, c) <= before-150 })
 	})
 	t.Run("close", func(t *testing.T) {
 		f, err := fsys.Create("unclosed")

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // The stopped host is resumed only after the locks. Had they waited, it would have been evicted and
@@ -74,7 +75,7 @@ func TestLockWaitsForNoStoppedHost(t *testing.T) {
 			return nil
 		})
 		thread := <-started
-		within(t, 5, "the append waits or is done", func() bool {
+		testkit.Await(t, "the append waits or is done", func() bool {
 			call, err := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/syscall", thread))
 			return err != nil || !strings.HasPrefix(string(call), "running")
 		})

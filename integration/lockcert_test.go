@@ -36,6 +36,7 @@ func TestLockcert(t *testing.T) {
 
 func mustConform(t *testing.T, cfg lockcert.Config) {
 	cfg.Seed = seeds.First(t)
+	cfg.Patience = 2 * time.Minute // a part of it passes before a signal is repeated
 	rep, err := lockcert.Run(context.Background(), cfg)
 	if err != nil {
 		t.Fatal(err)

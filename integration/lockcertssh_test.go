@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -55,7 +56,7 @@ ForceCommand printf 'Welcome to the site\n> '; eval "exec $SSH_ORIGINAL_COMMAND"
 `, dir, filepath.Dir(dir)))
 	for i, n := range s.nodes {
 		n.Must(fmt.Sprintf("unshare --pid --time --monotonic %d --fork %s -D -e -f %s/sshd_config &", (i+1)*100_000, sshd, dir))
-		within(t, 60, "sshd listens", func() bool { return strings.Count(n.Log(), "Server listening") == 2 })
+		testkit.Await(t, "sshd listens", func() bool { return strings.Count(n.Log(), "Server listening") == 2 })
 	}
 	return s
 }
@@ -89,7 +90,7 @@ func (s *sshSite) run(args string, status int, want ...string) {
 // mustBeClean waits until no worker or agent runs, and dir is empty.
 func (s *sshSite) mustBeClean(dir string) {
 	s.t.Helper()
-	within(s.t, 60, "lockcert has cleaned up", func() bool {
+	testkit.Await(s.t, "lockcert has cleaned up", func() bool {
 		for _, n := range append(s.nodes, s.login) {
 			for _, args := range n.Processes() {
 				if strings.Contains(args, "lockcert") {
@@ -135,7 +136,7 @@ func TestLockcertOverSSHIsCutShort(t *testing.T) {
 	// Ctrl-C reaches the whole process group, ssh included.
 	job, err := strconv.Atoi(s.login.Must("set -m; " + lockcertOverSSH(s.t, "--only posix/counter --minutes 5"+targets) + " &"))
 	must(t, err)
-	within(t, 60, "the run has begun", func() bool { return strings.Contains(s.login.Log(), "across") })
+	testkit.Await(t, "the run has begun", func() bool { return strings.Contains(s.login.Log(), "across") })
 	must(t, syscall.Kill(-job, syscall.SIGINT))
 	s.mustBeClean(dir)
 	if !strings.Contains(s.login.Log(), "could not run") || !strings.Contains(s.file("r.xml"), `failures="0" errors="1"`) {
@@ -144,7 +145,7 @@ func TestLockcertOverSSHIsCutShort(t *testing.T) {
 
 	// The first host goes silent while its workers hold and await a lock.
 	s.login.Must(lockcertOverSSH(s.t, "--only flock/failover --host-timeout 3s --disturb 'touch held; until [ -e cut ]; do sleep 0.05; done'"+targets) + " &")
-	within(t, 60, "the lock is held", func() bool { return slices.Contains(strings.Fields(s.login.Must("ls")), "held") })
+	testkit.Await(t, "the lock is held", func() bool { return slices.Contains(strings.Fields(s.login.Must("ls")), "held") })
 	s.nodes[0].Unplug()
 	s.login.Must("touch cut")
 	s.mustBeClean(dir)

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/luks"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -34,13 +35,13 @@ func stopLUKSServer(t *testing.T, h *harness.Node, disks ...string) {
 			must(t, err)
 		}
 	}
-	awaitSuccess(t, h, "umount var")
-	awaitSuccess(t, h, "for m in $(lsblk -nlo NAME "+strings.Join(disks, " ")+" | grep capstan-); do cryptsetup close $m || exit; done")
+	site.AwaitSuccess(t, h, "umount var")
+	site.AwaitSuccess(t, h, "for m in $(lsblk -nlo NAME "+strings.Join(disks, " ")+" | grep capstan-); do cryptsetup close $m || exit; done")
 }
 
 func startServerWith(t *testing.T, h *harness.Node, flags string, osds int) {
 	h.Must("capstan server --dir " + stateDir + " " + flags + " &")
-	awaitSuccess(t, h, fmt.Sprintf("capstan server ls | grep -E 'true +[0-9,]+ +%d '", osds))
+	site.AwaitSuccess(t, h, fmt.Sprintf("capstan server ls | grep -E 'true +[0-9,]+ +%d '", osds))
 }
 
 // One server starts plain with two raw disks, is converted, reboots with its disks under other names,
@@ -73,7 +74,7 @@ func TestRawDisksAreEncryptedWithLUKS(t *testing.T) {
 	}
 
 	restart("--secret-from file:$PWD/secret --osd "+second, 2)
-	awaitSuccess(t, h, "capstan encryption status | grep -E 'osd.1 +"+second+" +luks2'")
+	site.AwaitSuccess(t, h, "capstan encryption status | grep -E 'osd.1 +"+second+" +luks2'")
 	h.Must("capstan osd drain 0")
 	wantAnswer(t, h, "capstan encryption convert", "erased and refilled osd.0")
 	h.Must("capstan osd in 0")
@@ -97,7 +98,7 @@ func TestRawDisksAreEncryptedWithLUKS(t *testing.T) {
 	}
 
 	restart("--forget-osd $(grep -o '/dev/loop[0-9]*' "+stateDir+"/server.json | tail -1)", 1)
-	awaitSuccess(t, h, "grep 'destroyed the key of the retired osd.1' log")
+	site.AwaitSuccess(t, h, "grep 'destroyed the key of the retired osd.1' log")
 	wantAnswer(t, h, "capstan osd wipe "+second, "is blank")
 }
 
@@ -117,7 +118,13 @@ func TestPowerLossWhileARawDiskIsConverted(t *testing.T) {
 	// An OSD that has not given its store up is asked again. Asking often would slow an emulator down.
 	finish := func() {
 		command := "capstan encryption status | grep -E 'osd.0 +" + device + " +luks2' || { " + convert + "; false; }"
-		site.AwaitFor(t, 4*time.Minute, 5*time.Second, func() error { return site.Shell(h, command) })
+		testkit.Await(t, "the conversion", func() error {
+			err := site.Shell(h, command)
+			if err != nil {
+				time.Sleep(5 * time.Second)
+			}
+			return err
+		})
 		if disks.Has(raw, markers["contents"]) {
 			t.Fatal("the converted disk shows a marker")
 		}

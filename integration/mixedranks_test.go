@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A released rank and a new one each have a replica of a directory of the other.
@@ -26,11 +27,11 @@ func TestRanksOfTwoReleasesShareDirectories(t *testing.T) {
 		dir := filepath.Join(a, name)
 		must(t, os.Mkdir(dir, 0o755))
 		must(t, setPin(dir, strconv.Itoa(rank)))
-		eventually(t, "sharing "+name, func() string {
+		testkit.Await(t, "sharing "+name, func() error {
 			if vxattr(t, dir, "pin.shared") == "2" {
-				return ""
+				return nil
 			}
-			return fmt.Sprint("one rank; setxattr: ", unix.Setxattr(dir, "ceph.dir.pin.shared", []byte("1"), 0))
+			return fmt.Errorf("one rank; setxattr: %v", unix.Setxattr(dir, "ceph.dir.pin.shared", []byte("1"), 0))
 		})
 		for i := 1; i <= 12; i++ {
 			n := strconv.Itoa(i)

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // The backup predates a PG split, a second rank and writes that osd.0 missed. Its own maps would
@@ -57,7 +57,7 @@ func TestRestoreFromAnOldBackupLosesNothing(t *testing.T) {
 
 	c.Must(restore...)
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	saysEventually(t, c, []string{"3 of 3"}, "status")
 	saysEventually(t, c, []string{"1GiB", "osd.0 osd.1 osd.2"}, "config", "show", "recovery_rate")
 	refuses(t, c, []string{"revoked"}, "status", "--conf", lateKey)
@@ -91,7 +91,7 @@ func TestRestoreIgnoresTheMapsOfARefusedOSD(t *testing.T) {
 	c.UseBinary(old)
 	c.Restart("osd.3")
 	c.UseBinary(harness.Binary(t))
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	mnt, backup := c.Mount(), filepath.Join(t.TempDir(), "backup")
 	files := map[string][]byte{"text": mixedText(0, 5<<20)}
 	storeAt(t, mnt+"/text", files["text"], 0)
@@ -106,7 +106,7 @@ func TestRestoreIgnoresTheMapsOfARefusedOSD(t *testing.T) {
 	awaitCoding(t, c, "compressed", compressedAtLeast(5<<20))
 	c.Kill("osd.0", "osd.1", "osd.2")
 	must(t, syscall.Kill(refused, syscall.SIGCONT))
-	within(t, 30, "the refused OSD has the newest maps", func() bool {
+	testkit.Await(t, "the refused OSD has the newest maps", func() bool {
 		saved, err := mapfile.ReadCopy(filepath.Join(c.Dir, "osd.3", mapfile.Name))
 		return err == nil && saved.OSD.UsesCoding() && !saved.OSD.OSDs[0].Up
 	})
@@ -115,7 +115,7 @@ func TestRestoreIgnoresTheMapsOfARefusedOSD(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(c.Dir, "mon.a")))
 	c.Must("mon", "restore", backup, "--data", filepath.Join(c.Dir, "mon.a"))
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	says(t, c, []string{"pool data (1+2)"}, "df")
 	awaitCoding(t, c, "still compressed", compressedAtLeast(5<<20))
 	wantStored(t, c, "restored", files)

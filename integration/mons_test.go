@@ -2,15 +2,16 @@ package integration
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // leadingMon is the name of the leader, as each of the monitors named says; empty when they
@@ -28,15 +29,13 @@ func leadingMon(c *harness.Cluster, names ...string) string {
 	return "mon." + leader
 }
 
-func waitLeader(t *testing.T, c *harness.Cluster, names ...string) string {
+func waitLeader(t *testing.T, c *harness.Cluster, names ...string) (leader string) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if l := leadingMon(c, names...); l != "" {
-			return l
-		}
-	}
-	t.Fatalf("%v do not agree on a leader", names)
-	return ""
+	testkit.Await(t, fmt.Sprint("one leader of ", names), func() bool {
+		leader = leadingMon(c, names...)
+		return leader != ""
+	})
+	return leader
 }
 
 // Of three monitors the leading one is killed, its directory deleted, and it comes back; then
@@ -75,13 +74,8 @@ func TestThreeMonitors(t *testing.T) {
 	}
 	grow := func(what string) {
 		t.Helper()
-		before, end := made.Load(), time.Now().Add(30*time.Second)
-		for made.Load() < before+20 {
-			if time.Now().After(end) {
-				t.Fatalf("%s: nothing is made any more\n%s", what, c.Why())
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+		before := made.Load()
+		testkit.Await(t, "new files "+what, func() bool { return made.Load() >= before+20 })
 	}
 	grow("at first")
 	e := epoch()
@@ -128,11 +122,7 @@ func TestThreeMonitors(t *testing.T) {
 		}
 		return false
 	}
-	for end := time.Now().Add(30 * time.Second); !voter(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s does not vote", lost)
-		}
-	}
+	testkit.Await(t, lost+" votes", voter)
 	second := waitLeader(t, c, all...)
 	for _, n := range all {
 		if second == lost && n != lost { // the one that was filled again leads already
@@ -157,15 +147,12 @@ func TestNoQuorumIsSaid(t *testing.T) {
 	c := harness.Up(t, harness.Args("--mons", "3"))
 	c.Kill("mon.a", "mon.b")
 	// If the one that is left led, it believes so for as long as its lease, and answers.
-	for end := time.Now().Add(30 * time.Second); ; {
-		out, err := c.Run("status")
-		if err != nil && strings.Contains(out, "no monitor leads") {
-			break
+	testkit.Await(t, "status without a quorum", func() error {
+		if out, err := c.Run("status"); err == nil || !strings.Contains(out, "no monitor leads") {
+			return fmt.Errorf("%v\n%s", err, out)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("status without a quorum: %v\n%s", err, out)
-		}
-	}
+		return nil
+	})
 	c.Start()
 	c.Must("status")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // sourcesAt lists what is mounted at dir, the topmost last.
@@ -59,12 +60,12 @@ func TestMountWaitsForItsServers(t *testing.T) {
 	if killed.Wait() == nil || len(orphans) != 1 {
 		t.Fatalf("the command has not waited: %v, with the children %v", killed.ProcessState, orphans)
 	}
-	within(t, 30, "the end of the killed command's mount process", func() bool { return !hasState(orphans[0], "SRD") })
+	testkit.Await(t, "the end of the killed command's mount process", func() bool { return !hasState(orphans[0], "SRD") })
 
 	c.Must("dev", "up", "--dir", c.Dir)
 	must(t, waiting.Wait())
 	must(t, os.WriteFile(atBoot+"/f", []byte("data"), 0o644))
-	within(t, 60, "the mount in the background", func() bool { return len(sourcesAt(t, background)) > 0 })
+	testkit.Await(t, "the mount in the background", func() bool { return len(sourcesAt(t, background)) > 0 })
 	wantFileData(t, background+"/f", []byte("data"))
 	if got := [...]int{len(sourcesAt(t, background)), len(sourcesAt(t, abandoned))}; got != [...]int{1, 0} {
 		t.Errorf("%d mounts after two tries with bg, and %d after a killed command; want 1 and 0", got[0], got[1])

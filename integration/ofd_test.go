@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Another thread can end a cycle that runs through an OFD wait, so Linux does not call it a deadlock.
@@ -34,7 +35,7 @@ func TestOFDWaitIsNoDeadlock(t *testing.T) {
 			results := make(chan error, 2)
 			for host := range files {
 				go func() { results <- lock(host, unix.F_WRLCK, 1-host, 1) }()
-				within(t, 30, "the request waits or ends", func() bool {
+				testkit.Await(t, "the request waits or ends", func() bool {
 					_, waiting := fileLocks(t, c, path[0])
 					return len(waiting)+len(results) > host
 				})

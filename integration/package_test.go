@@ -13,6 +13,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func packageFile(t *testing.T, pattern string) string {
@@ -102,7 +103,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 		must(t, server.Process.Signal(syscall.SIGTERM))
 		must(t, server.Wait())
 	})
-	within(t, 90, "an active rank", func() bool {
+	testkit.Await(t, "an active rank", func() bool {
 		out, err := exec.Command(capstan, "status", "--conf", state+"/capstan.conf").Output()
 		return err == nil && strings.Contains(string(out), "active mds")
 	})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // postgres is a PostgreSQL server with its data directory on a mount, run as user postgres.
@@ -93,13 +94,12 @@ func (p *postgres) start() {
 	if err := p.main.Start(); err != nil {
 		p.t.Fatal(err)
 	}
-	for end := time.Now().Add(90 * time.Second); ; time.Sleep(50 * time.Millisecond) {
-		if out, err := p.command("psql", "-Atqc", "SELECT 1").CombinedOutput(); err == nil {
-			return
-		} else if time.Now().After(end) {
-			p.t.Fatalf("the server does not come up: %v %s\n%s", err, out, p.log())
+	testkit.Await(p.t, "PostgreSQL answers", func() error {
+		if out, err := p.command("psql", "-Atqc", "SELECT 1").CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s\n%s", err, out, p.log())
 		}
-	}
+		return nil
+	})
 }
 
 // pids are the server and its children, which have sessions of their own.
@@ -130,7 +130,7 @@ func (p *postgres) crash() (gone func()) {
 	return func() {
 		p.t.Helper()
 		p.main.Wait()
-		within(p.t, 60, "PostgreSQL's processes end", func() bool {
+		testkit.Await(p.t, "PostgreSQL's processes end", func() bool {
 			return !slices.ContainsFunc(pids, func(pid int) bool { return syscall.Kill(pid, 0) == nil })
 		})
 	}
@@ -256,7 +256,7 @@ func TestPgbench(t *testing.T) {
 		t.Helper()
 		done := make(chan int)
 		go func() { done <- p.bench(d, fails) }()
-		within(t, 120, "transactions run", func() bool { return p.rows() >= acked+more })
+		testkit.Await(t, "transactions run", func() bool { return p.rows() >= acked+more })
 		do()
 		n := <-done
 		t.Logf("%d transactions acknowledged", n)

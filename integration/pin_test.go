@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func setPin(dir, rank string) error { return unix.Setxattr(dir, "ceph.dir.pin", []byte(rank), 0) }
@@ -64,7 +65,7 @@ func TestAPinnedDirectory(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(a, "above"), 0o755))
 	must(t, os.Rename(in(a), filepath.Join(a, "above", "d")))
 	must(t, os.Rename(filepath.Join(a, "above"), filepath.Join(a, "over"))) // rank 1 has nothing to do with that, and knows
-	within(t, 30, "fs subtrees shows where the directory is", func() bool {
+	testkit.Await(t, "fs subtrees shows where the directory is", func() bool {
 		return strings.Contains(c.Must("fs", "subtrees", "--dir", c.Dir), "rank 1   /over/d")
 	})
 	must(t, os.Rename(filepath.Join(a, "over", "d"), in(a)))
@@ -77,7 +78,7 @@ func TestAPinnedDirectory(t *testing.T) {
 	holder := <-won
 	flock(t, in(b, "lock"), won)
 	for _, path := range []string{in(b, "lock"), "/d/lock"} { // whichever rank has it is asked
-		within(t, 30, "the locks of "+path+" show a holder and a waiter", func() bool {
+		testkit.Await(t, "the locks of "+path+" show a holder and a waiter", func() bool {
 			has, waits := fileLocks(t, c, path)
 			return len(has) == 1 && len(waits) == 1
 		})

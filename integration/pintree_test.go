@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A directory full of files is handed from rank to rank and back while two mounts work in it: one writes to
@@ -141,11 +143,11 @@ func TestAFullDirectoryIsHandedOver(t *testing.T) {
 	flock(t, filepath.Join(a, "d", "s3", "deep", "f0"), won)
 	f := <-won
 	flock(t, filepath.Join(b, "d", "s3", "deep", "f0"), won)
-	eventually(t, "who waits", func() string {
+	testkit.Await(t, "who waits", func() error {
 		if why := c.Why(); !strings.Contains(why, "lock") {
-			return why
+			return errors.New(why)
 		}
-		return ""
+		return nil
 	})
 	pin(a, "-1")
 	select {
@@ -158,14 +160,14 @@ func TestAFullDirectoryIsHandedOver(t *testing.T) {
 	select {
 	case f = <-won:
 		must(t, f.Close())
-	case <-time.After(time.Minute):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatalf("the lock is free, and is not given to who waits for it:\n%s", c.Why())
 	}
 	all(b)
-	eventually(t, "files below the root", func() string {
+	testkit.Await(t, "files below the root", func() error {
 		if got, want := vxattr(t, a, "rfiles"), fmt.Sprint(64+1+min(made, 3)); got != want {
-			return got + ", not " + want
+			return errors.New(got + ", not " + want)
 		}
-		return ""
+		return nil
 	})
 }

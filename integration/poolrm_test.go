@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -35,7 +35,7 @@ func TestAPoolIsRemoved(t *testing.T) {
 			t.Errorf("%v: %v\n%s", args, err, out)
 		}
 	}
-	within(t, 30, "the OSDs say what they hold", func() bool { return dfOf(t, c).least() > objects*size })
+	testkit.Await(t, "the OSDs say what they hold", func() bool { return dfOf(t, c).least() > objects*size })
 	c.Kill("osd.1")
 	c.Must("osd", "down", "1")
 	if out := c.Must("pool", "rm", "scratch", "--yes"); !strings.Contains(out, fmt.Sprint(objects, " objects")) {
@@ -43,7 +43,7 @@ func TestAPoolIsRemoved(t *testing.T) {
 	}
 	c.Kill("osd.0", "osd.2", "mon.a")
 	c.Start() // all of them, osd.1 too
-	within(t, 60, "all room is free again", func() bool {
+	testkit.Await(t, "all room is free again", func() bool {
 		rows := dfOf(t, c)
 		return len(rows) == 3 && rows.most() < objects*size/4 && rows.gone() == 0
 	})
@@ -54,7 +54,7 @@ func TestAPoolIsRemoved(t *testing.T) {
 		t.Errorf("a write to it: %v", err)
 	}
 	c.Must("pool", "create", "scratch", "size=3", "pg_num=4") // another one of that name
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 }
 
 // dialPool connects to the monitors and OSDs, and returns the id of a pool.
@@ -64,7 +64,7 @@ func dialPool(t *testing.T, c *harness.Cluster, name string) (*monc.Client, *obj
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	t.Cleanup(cancel)
 	self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool, Nonce: 4712}, Cluster: cfg.Cluster}
 	mons, err := monc.Dial(ctx, monc.Config{Net: c.Network(), Addrs: cfg.MonAddrs, Self: self, Log: zerolog.Nop()})
@@ -75,7 +75,7 @@ func dialPool(t *testing.T, c *harness.Cluster, name string) (*monc.Client, *obj
 	obj := objecter.New(objecter.Config{Net: c.Network(), Maps: mons, Self: self, Log: zerolog.Nop()})
 	t.Cleanup(obj.Close)
 	id := uint32(0)
-	within(t, 20, "the new pool is in the map", func() bool {
+	testkit.Await(t, "the new pool is in the map", func() bool {
 		for _, p := range mons.OSDMap().Pools {
 			if p.Name == name {
 				id = p.ID
@@ -90,7 +90,7 @@ func dialPool(t *testing.T, c *harness.Cluster, name string) (*monc.Client, *obj
 func fillPool(t *testing.T, c *harness.Cluster, name string, objects, size int) func() error {
 	t.Helper()
 	_, obj, id := dialPool(t, c, name)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	t.Cleanup(cancel)
 	put := func(i int) error {
 		r, err := obj.Do(ctx, wire.ObjectID{Pool: id, Name: fmt.Sprint("o", i)}, []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: make([]byte, size)}}, objecter.Options{})

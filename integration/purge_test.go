@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // runPurge deletes what is unused since then, and returns the outcomes by path.
@@ -56,7 +57,7 @@ func TestPurgeSparesWhatIsInUse(t *testing.T) {
 		defer func() { must(t, f.Close()) }()
 	}
 	shellIn(t, b, "", "cat s/cached s/old; touch -ad 2020-01-01 s/read")
-	within(t, 30, "the pin has moved", func() bool { return strings.Contains(c.Must("fs", "subtrees"), "/s/far") })
+	testkit.Await(t, "the pin has moved", func() bool { return strings.Contains(c.Must("fs", "subtrees"), "/s/far") })
 	c.Must("sync", a)
 	c.Must("sync", b)
 

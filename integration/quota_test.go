@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -209,7 +210,7 @@ func TestQuotas(t *testing.T) {
 		for _, f := range readers {
 			must(t, f.Close())
 		}
-		within(t, 10, "room after the last close", func() bool { return os.Truncate(a+"/f", 5*mib) == nil })
+		testkit.Await(t, "room after the last close", func() bool { return os.Truncate(a+"/f", 5*mib) == nil })
 	})
 	withoutDelegations := c.Mount("-o", "dirsync")
 	run("unlinked-and-not-open", func(t *testing.T, a, b string) {
@@ -240,7 +241,7 @@ func TestQuotas(t *testing.T) {
 				must(t, errors.Join(unix.Access(holder+"/cached", 0), os.Remove(remover+"/held"), os.Remove(remover+"/cached")))
 				wantRoom(t, writer+"/f", 2*mib)
 				must(t, release())
-				within(t, 10, "room after the last use", func() bool { return os.Truncate(writer+"/f", 3*mib) == nil })
+				testkit.Await(t, "room after the last use", func() bool { return os.Truncate(writer+"/f", 3*mib) == nil })
 			}
 		}
 	})
@@ -276,7 +277,7 @@ func TestQuotas(t *testing.T) {
 			if user.Wait() == nil {
 				t.Error("the directory's user ended by itself")
 			}
-			within(t, 10, "room after the last use", func() bool { return os.Mkdir(b+dir+"/last", 0o755) == nil })
+			testkit.Await(t, "room after the last use", func() bool { return os.Mkdir(b+dir+"/last", 0o755) == nil })
 		}
 	})
 	run("unlinked-while-idle", func(t *testing.T, a, _ string) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -149,7 +150,7 @@ func TestRacksGrowSplitAndFailUnderLoad(t *testing.T) {
 		t.Logf("%s: %v", name, time.Since(began).Round(time.Second))
 	}
 	settle := func() {
-		for _, members := range settledPGsWithin(t, c, limit) {
+		for _, members := range settledPGs(t, c) {
 			racks := map[int]bool{}
 			for _, osd := range members {
 				racks[osd/2%3] = true
@@ -166,7 +167,7 @@ func TestRacksGrowSplitAndFailUnderLoad(t *testing.T) {
 	step("add a server", func() {
 		for osd := 12; osd < 14; osd++ {
 			c.Must("osd", "add", "--dir", c.Dir)
-			within(t, 60, "the new OSD is up", func() bool { return mons.OSDMap().OSDs[wire.OSDID(osd)].Up })
+			testkit.Await(t, "the new OSD is up", func() bool { return mons.OSDMap().OSDs[wire.OSDID(osd)].Up })
 			place(osd)
 		}
 		settle()
@@ -189,7 +190,7 @@ func TestRacksGrowSplitAndFailUnderLoad(t *testing.T) {
 	})
 	step("the rack returns", func() {
 		c.Start()
-		c.WaitClean(limit)
+		c.AwaitClean()
 		settle()
 	})
 	stopLoad()

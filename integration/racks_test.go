@@ -3,26 +3,22 @@ package integration
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // settledPGs waits until every PG is on its up set, and returns the members.
-func settledPGs(t *testing.T, c *harness.Cluster) [][]int {
+func settledPGs(t *testing.T, c *harness.Cluster) (members [][]int) {
 	t.Helper()
-	return settledPGsWithin(t, c, 2*time.Minute)
-}
-
-func settledPGsWithin(t *testing.T, c *harness.Cluster, limit time.Duration) (members [][]int) {
-	t.Helper()
-	for deadline := time.Now().Add(limit); ; time.Sleep(200 * time.Millisecond) {
+	testkit.Await(t, "settled PGs", func() error {
 		var pgs []struct {
 			InSync []int `json:"in_sync"`
 			Up     []int `json:"up_set"`
@@ -38,12 +34,11 @@ func settledPGsWithin(t *testing.T, c *harness.Cluster, limit time.Duration) (me
 			}
 		}
 		if len(members) == len(pgs) {
-			return members
+			return nil
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the PGs do not settle: %s", out)
-		}
-	}
+		return errors.New(out)
+	})
+	return members
 }
 
 // Only the monitor is upgraded. The released OSDs, rank and mount follow its rules and batches.
@@ -87,7 +82,7 @@ func TestReleasedDaemonsSpreadOverRacks(t *testing.T) {
 				write(fmt.Sprint("without-a-", i))
 			}
 			c.Start()
-			c.WaitClean(time.Minute)
+			c.AwaitClean()
 			if got, err := os.ReadFile(filepath.Join(c.Mount(), "without-a-7")); err != nil || !bytes.Equal(got, content) {
 				t.Errorf("read %d bytes: %v", len(got), err)
 			}

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // holders is what the monitors say: who holds each rank that is active, and who stands by.
@@ -34,23 +34,21 @@ func holders(c *harness.Cluster) (held map[int]string, standbys []string) {
 }
 
 // awaitHolders waits until ranks 0 to n-1 are active and no others, with so many standbys.
-func awaitHolders(t *testing.T, c *harness.Cluster, n, standbys int) map[int]string {
+func awaitHolders(t *testing.T, c *harness.Cluster, n, standbys int) (held map[int]string) {
 	t.Helper()
-	end := time.Now().Add(90 * time.Second)
-	for {
-		held, sb := holders(c)
+	testkit.Await(t, fmt.Sprintf("%d ranks and %d standbys", n, standbys), func() error {
+		var sb []string
+		held, sb = holders(c)
 		ok := len(held) == n && len(sb) == standbys
 		for r := range n {
 			ok = ok && held[r] != ""
 		}
 		if ok {
-			return held
+			return nil
 		}
-		if time.Now().After(end) {
-			t.Fatalf("ranks %v, standbys %v; want %d and %d\n%s", held, sb, n, standbys, c.Why())
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+		return fmt.Errorf("ranks %v, standbys %v", held, sb)
+	})
+	return held
 }
 
 // Ranks come and go by a number, each fails over by itself, and the tree of rank 0 is served all

@@ -16,7 +16,7 @@ import (
 func timedStep(t *testing.T, what string, on *site.Client, commands string) {
 	t.Helper()
 	began := time.Now()
-	on.Must("timeout -s KILL 90 bash -ec '" + commands + "'")
+	on.Must("bash -ec '" + commands + "'")
 	t.Logf("%s: %.1f s", what, time.Since(began).Seconds())
 }
 

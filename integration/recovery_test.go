@@ -3,14 +3,15 @@ package integration
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 type recovering struct {
@@ -57,13 +58,13 @@ func TestRecoveryIsSeenWhileItRuns(t *testing.T) {
 		}
 	}()
 	seen, text := false, ""
-	for round := 0; round < 4 && !seen; round++ { // a machine that is too fast or too slow may miss it
+	testkit.Await(t, "a recovery that status shows", func() bool { // a machine that is too fast or too slow may miss it
 		c.Kill("osd.2")
 		if err := os.RemoveAll(filepath.Join(c.Dir, "osd.2", "store")); err != nil {
 			t.Fatal(err)
 		}
 		c.Start()
-		for end := time.Now().Add(3 * time.Minute); ; {
+		testkit.Await(t, "the end of the recovery", func() error {
 			var st recovering
 			out := c.Must("status", "--json")
 			if err := json.Unmarshal([]byte(out), &st); err != nil {
@@ -76,16 +77,12 @@ func TestRecoveryIsSeenWhileItRuns(t *testing.T) {
 				}
 			}
 			if st.Recovery == nil && st.PGs.Total > 0 && st.PGs.Clean == st.PGs.Total {
-				break
+				return nil
 			}
-			if time.Now().After(end) {
-				t.Fatalf("not recovered: %s", out)
-			}
-		}
-	}
-	if !seen {
-		t.Error("an OSD was filled four times, and status never showed it")
-	}
+			return errors.New(out)
+		})
+		return seen
+	})
 	t.Logf("%.120s", text)
 	close(stop)
 	n := <-wrote

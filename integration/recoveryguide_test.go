@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // mirrorStandIn is systemctl for the packaged unit of a mirror, with shorter pauses. It passes other units on.
@@ -128,7 +129,7 @@ func TestDisasterRecoveryGuide(t *testing.T) {
 	main.Must("mkdir -p mnt/main/home/alice && capstan quota set mnt/main/home --user 1001 --bytes 1GiB")
 	stop := s.work("main", "before", true)
 	s.do("Set up the mirror", "standby")
-	within(t, 60, "several rounds", func() bool { return strings.Count(main.Log(), ": lag ") > 5 })
+	testkit.Await(t, "several rounds", func() bool { return strings.Count(main.Log(), ": lag ") > 5 })
 	unsent := []string{"alice/unsent"}
 	main.Unplug()
 	must(t, writeRenamed(filepath.Join(s.home("main"), unsent[0]), contentOf(unsent[0])))
@@ -141,9 +142,9 @@ func TestDisasterRecoveryGuide(t *testing.T) {
 	main.Must("systemctl start capstan")
 	s.mountOwn("main")
 	main.Must("capstan mount --conf var/lib/capstan-standby/capstan.conf mnt/standby && systemctl start capstan-mirror@home")
-	within(t, 60, "the old mirror's refusal", func() bool { return strings.Contains(main.Log(), "has been promoted") })
+	testkit.Await(t, "the old mirror's refusal", func() bool { return strings.Contains(main.Log(), "has been promoted") })
 	s.do("When the first site returns", "main")
-	within(t, 60, "rounds on the way back", func() bool { return strings.Count(standby.Log(), ": lag ") > 2 })
+	testkit.Await(t, "rounds on the way back", func() bool { return strings.Count(standby.Log(), ": lag ") > 2 })
 	during := stop()
 
 	s.do("Move back", "")
@@ -157,9 +158,9 @@ func TestDisasterRecoveryGuide(t *testing.T) {
 	if lost := append(lacking(kept[0], undone), lacking(s.home("main"), during)...); len(lost) > 0 || len(undone) == len(before) {
 		t.Errorf("%q are lost, and %d of %d files never reached the second site", lost, len(undone), len(before))
 	}
-	within(t, 60, "the first mirror resumes", func() bool { return len(lacking(s.home("standby"), []string{"alice/after0"})) == 0 })
+	testkit.Await(t, "the first mirror resumes", func() bool { return len(lacking(s.home("standby"), []string{"alice/after0"})) == 0 })
 	after := stop()
-	within(t, 60, "it catches up", func() bool { return len(lacking(s.home("standby"), after)) == 0 })
+	testkit.Await(t, "it catches up", func() bool { return len(lacking(s.home("standby"), after)) == 0 })
 	awaitOutput(t, standby, "capstan quota export mnt/standby/home", "user,1001,1073741824")
 	t.Logf("files before, during and after the disaster: %d, %d, %d; %d were undone", len(before), len(during), len(after), len(undone))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 )
 
@@ -39,7 +40,7 @@ func (d *encryptedDisk) options() []harness.Option {
 // reboot makes the kernel forget the keys of a stopped cluster, so that its daemons must unseal them.
 func (d *encryptedDisk) reboot(c *harness.Cluster) {
 	t := d.t
-	within(t, 30, "the disk is unmounted", func() bool { return syscall.Unmount(d.dir, 0) == nil })
+	testkit.Await(t, "the disk is unmounted", func() bool { return syscall.Unmount(d.dir, 0) == nil })
 	d.mount()
 	_, err := os.Stat(c.Conf())
 	failsWith(t, "a look into the locked directory", err, syscall.ENOENT)
@@ -88,7 +89,7 @@ func (s *storedCompression) checkAndRemove(mnt string) {
 func (s *storedCompression) awaitCompressed(bytes uint64) {
 	s.t.Helper()
 	for pool := range compressedPools {
-		within(s.t, 60, pool+" is compressed", func() bool {
+		testkit.Await(s.t, pool+" is compressed", func() bool {
 			return slices.ContainsFunc(resultOf[[]mon.PoolUsage](s.t, s.c, "df"), func(p mon.PoolUsage) bool {
 				return p.Name == pool && p.Coding != nil && compressedAtLeast(bytes)(*p.Coding)
 			})

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -128,7 +129,7 @@ func (s *storedFeatures) checkShards() {
 		wantListing(t, mnt+"/"+dir, s.listings[dir])
 	}
 	c.Start()
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 
 	before := awaitCoding(t, c, "the shards are back", encodedAtLeast(2*storedBigBytes)).Bytes
 	storeAt(t, mnt+"/users/of-root", noise(2, 4<<20), 0)
@@ -142,7 +143,7 @@ func (s *storedFeatures) checkSchedule(dir string) {
 		t.Errorf("the schedule after the upgrade: %+v", got)
 	}
 	since := time.Now()
-	within(t, 60, "the schedule takes a snapshot and retains two", func() bool {
+	testkit.Await(t, "the schedule takes a snapshot and retains two", func() bool {
 		list := resultOf[[]printed.Snapshot](t, c, "snap", "ls", dir)
 		return len(list) == 2 && list[1].Created.After(since)
 	})
@@ -208,7 +209,7 @@ func (s *storedFeatures) wantSlowed(path string) {
 	f, err := os.Create(path)
 	must(t, err)
 	start, written := time.Now(), 0
-	within(t, 60, "the rate limit slows a writer", func() bool {
+	testkit.Await(t, "the rate limit slows a writer", func() bool {
 		for range batch / block {
 			_, err := f.WriteAt(make([]byte, block), 0)
 			must(t, err)

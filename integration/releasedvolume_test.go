@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/sampletree"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Each release writes a volume with two ranks and is killed with unflushed journals. This build
@@ -130,7 +131,7 @@ func openReleasedVolume(t *testing.T, version string) {
 
 	must(t, os.RemoveAll(v.root))
 	c.Unmount(filepath.Dir(v.root))
-	within(t, 90, "strays and data objects are purged", func() bool {
+	testkit.Await(t, "strays and data objects are purged", func() bool {
 		left := v.fsck().Sum
 		return left.Strays == 0 && left.DataObjects == 0
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // confElsewhere copies the configuration to a directory without daemons, as on another host.
@@ -43,7 +44,7 @@ func saysEventually(t *testing.T, c *harness.Cluster, words []string, args ...st
 			t.Logf("capstan %q:\n%s", args, out)
 		}
 	}()
-	within(t, 40, fmt.Sprintf("%q", words), func() bool {
+	testkit.Await(t, fmt.Sprintf("%q", words), func() bool {
 		out, _ = c.Run(args...) // an error shows in the output
 		rest, found := out, true
 		for i := 0; found && i < len(words); i++ {
@@ -78,7 +79,7 @@ func TestOperateOverTheNetwork(t *testing.T) {
 		refuses(t, c, []string{"key"}, append(args, "--conf", key)...)
 	}
 	says(t, c, []string{"primary"}, "pg", "query", "2.0", remote)
-	within(t, 40, "an event of rank 1 in the trace", func() bool {
+	testkit.Await(t, "an event of rank 1 in the trace", func() bool {
 		blocked(t, "sh", "-c", `for i in 1 2 3 4; do sleep 0.1; chmod 60$i "$0"; done`, b+dir+"/f")
 		return strings.Contains(c.Must("trace", "--for", "500ms", "--ino", dir+"/f", remote), `"kind":"lock"`)
 	})
@@ -113,7 +114,7 @@ func TestMountsOfOtherClustersAreNotAsked(t *testing.T) {
 	must(t, err)
 	defer spy.Close()
 	// A released tool of another test asks every mount, so one quiet round is enough.
-	within(t, 20, "a round that does not ask the other cluster's mount", func() bool {
+	testkit.Await(t, "a round that does not ask the other cluster's mount", func() bool {
 		asked.Store(false)
 		ours.Must("status")
 		ours.Must("why")
@@ -145,7 +146,7 @@ func TestHangupReopensLogs(t *testing.T) {
 	for path, pid := range pids {
 		must(t, os.Rename(path, path+".1"))
 		must(t, syscall.Kill(pid, syscall.SIGHUP))
-		within(t, 20, "a new "+path, func() bool {
+		testkit.Await(t, "a new "+path, func() bool {
 			b, err := os.ReadFile(path)
 			return err == nil && bytes.Contains(b, []byte("log reopened"))
 		})

@@ -36,7 +36,7 @@ func TestStormUnderRestarts(t *testing.T) {
 		mkdir(t, filepath.Join(a, s.name))
 		cfg := storm.Config{
 			Dirs: []string{filepath.Join(a, s.name), filepath.Join(b, s.name)}, Seed: seed + uint64(i), Duration: time.Hour,
-			Patience: 30 * time.Second,
+			Patience: stallLimit(30 * time.Second),
 			Stuck: func(what string) {
 				fmt.Fprintf(os.Stderr, "%s: %s has waited for 30 s\n%s", s.name, what, c.Why())
 			},

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // shellIn runs a script in dir. It must fail with the text want, or succeed if want is empty.
@@ -57,7 +58,7 @@ func TestRestrictedKeys(t *testing.T) {
 		file, err := os.OpenFile(filepath.Join(mnt, "leaves/f"), os.O_WRONLY, 0)
 		must(t, err)
 		shellIn(t, admin, "", "mv home/a/leaves home")
-		within(t, 60, "an open file that has left is refused its next cap", func() bool {
+		testkit.Await(t, "an open file that has left is refused its next cap", func() bool {
 			time.Sleep(time.Second) // idle for long enough that the mount stops wanting its caps
 			shellIn(t, admin, "", "echo y > home/leaves/f")
 			_, err := file.WriteString("z")
@@ -76,7 +77,7 @@ func TestRestrictedKeys(t *testing.T) {
 			}
 		}
 		c.Start()
-		c.WaitClean(time.Minute)
+		c.AwaitClean()
 		_, err = unlinked.WriteString("after the failover")
 		must(t, errors.Join(err, unlinked.Chmod(0o600), unlinked.Sync(), unlinked.Close()))
 		shellIn(t, mnt, "", "grep -q hello far/l; rm -r f far/l far/d")

@@ -11,13 +11,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -94,7 +94,7 @@ func holdKey(t *testing.T, path string) *keyHolder {
 // last message, which nobody accepts, shows that the others have been judged.
 func (h *keyHolder) refusals(t *testing.T, daemon string, list ...wire.Message) []bool {
 	const firstTid = 1000
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.TimeLeft(t))
 	defer cancel()
 	refused := make([]bool, len(list))
 	c, err := msgr.DialCaller(ctx, h.net, h.addrs[daemon], h.self, func(_ *msgr.Conn, f *msgr.Frame) {

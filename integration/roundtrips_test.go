@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // rankWaits counts how often a mount's callers have waited for the reply of a rank.
@@ -126,7 +127,7 @@ func TestDelegationsComeBack(t *testing.T) {
 		dir := mkdir(t, filepath.Join(a, name))
 		must(t, os.WriteFile(dir+"/log", nil, 0o644))
 		sh(t, filepath.Join(b, name), look)
-		within(t, 60, name+": changes are asynchronous again", func() bool {
+		testkit.Await(t, name+": changes are asynchronous again", func() bool {
 			before := asyncOps(t, c, a)
 			for i := range files {
 				must(t, unix.Mknod(filepath.Join(dir, strconv.Itoa(i)), unix.S_IFREG|0o644, 0))
@@ -146,7 +147,7 @@ func TestTruncationOfNewFilesWaitsForNoRank(t *testing.T) {
 	const files = 60
 	sizes, round := [...]int{0, 100, 5000, treeFileBytes, 20_000}, 0
 	data := bytes.Repeat([]byte("data"), treeFileBytes/4)
-	within(t, 60, "truncations without requests", func() bool {
+	testkit.Await(t, "truncations without requests", func() bool {
 		round++
 		name := func(i int) string { return fmt.Sprint("/", round, "/", i) }
 		mkdir(t, filepath.Dir(a+name(0)))
@@ -175,7 +176,7 @@ func TestNumberedCreatesOfTwoHostsWaitOnce(t *testing.T) {
 	mkdir(t, mounts[0]+"/d")
 	const files = 200 // of each
 	next := 0
-	within(t, 60, "1.2 round trips a file", func() bool {
+	testkit.Await(t, "1.2 round trips a file", func() bool {
 		before := rankWaits(t, c, mounts[0])
 		for end := next + 2*files; next < end; next++ {
 			must(t, os.WriteFile(fmt.Sprint(mounts[next%2], "/d/", next), nil, 0o644))
@@ -194,7 +195,7 @@ func TestTruncationOfStoredFilesWaitsForNoRank(t *testing.T) {
 	a, b := c.Mount(), c.Mount()
 	const files, kept = 60, 5000
 	data, round := bytes.Repeat([]byte("data"), treeFileBytes), 0
-	within(t, 60, "truncations without a wait", func() bool {
+	testkit.Await(t, "truncations without a wait", func() bool {
 		round++
 		name := func(i int) string { return fmt.Sprint("/", round, "/", i) }
 		mkdir(t, filepath.Dir(a+name(0)))

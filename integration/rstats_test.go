@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,11 +11,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Two mounts change a tree, and what every directory of it says of itself becomes what du and
@@ -65,11 +66,11 @@ func TestRecursiveStatistics(t *testing.T) {
 
 	before := vxattr(t, filepath.Join(a, "tree"), "rctime")
 	must(t, os.Remove(filepath.Join(a, "tree/z/moved/d/e/f30")))
-	eventually(t, "rctime shows a removal deep below", func() string {
+	testkit.Await(t, "rctime shows a removal deep below", func() error {
 		if now := vxattr(t, filepath.Join(b, "tree"), "rctime"); now <= before {
-			return now + ", before it was " + before
+			return errors.New(now + ", before it was " + before)
 		}
-		return ""
+		return nil
 	})
 	for _, name := range []string{"nonsense", "rbytes"} {
 		if _, err := unix.Getxattr(filepath.Join(a, map[string]string{"nonsense": "tree", "rbytes": "tree/z/late"}[name]), "ceph.dir."+name, nil); err != unix.ENODATA {
@@ -133,26 +134,14 @@ func vxattr(t *testing.T, p, name string) string {
 	return string(buf[:n])
 }
 
-// eventually waits for what lags; the limit only says that it never came.
-func eventually(t *testing.T, what string, wrong func() string) {
-	t.Helper()
-	var last string
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if last = wrong(); last == "" {
-			return
-		}
-	}
-	t.Fatalf("%s: %s", what, last)
-}
-
 func sums(t *testing.T, mount, dir string, size, files int) {
 	t.Helper()
-	eventually(t, dir, func() string {
+	testkit.Await(t, dir, func() error {
 		got := vxattr(t, filepath.Join(mount, dir), "rbytes") + " bytes, " + vxattr(t, filepath.Join(mount, dir), "rfiles") + " files"
 		if want := fmt.Sprintf("%d bytes, %d files", size, files); got != want {
-			return got + ", want " + want
+			return errors.New(got + ", want " + want)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -199,7 +188,7 @@ func told(t *testing.T, a, b, tree string) {
 	for path, w := range all {
 		want := []int{w.size, w.files, w.dirs, w.files + w.dirs, w.own, w.subdirs, w.own - w.subdirs}
 		for _, m := range []string{a, b} {
-			eventually(t, path, func() string {
+			testkit.Await(t, path, func() error {
 				var got []int
 				for _, name := range []string{"rbytes", "rfiles", "rsubdirs", "rentries", "entries", "subdirs", "files"} {
 					n, err := strconv.Atoi(vxattr(t, filepath.Join(m, tree, path), name))
@@ -207,9 +196,9 @@ func told(t *testing.T, a, b, tree string) {
 					got = append(got, n)
 				}
 				if !slices.Equal(got, want) {
-					return fmt.Sprintf("%v, du and find say %v", got, want)
+					return fmt.Errorf("%v, du and find say %v", got, want)
 				}
-				return ""
+				return nil
 			})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // privateHosts is a mount namespace with an /etc/hosts of its own.
@@ -49,7 +50,7 @@ func (p *privateHosts) in(args string) string {
 func stopServer(t *testing.T, h *harness.Node) {
 	t.Helper()
 	h.Must(fmt.Sprint("kill ", pidOn(t, h, "capstan server ")))
-	within(t, 90, "the server stops", func() bool { return len(h.Processes()) == 0 })
+	testkit.Await(t, "the server stops", func() bool { return len(h.Processes()) == 0 })
 }
 
 func moveHost(h *harness.Node, ip string) {
@@ -143,7 +144,7 @@ func TestServersKeepTheirNamesAndChangeAddresses(t *testing.T) {
 	settled("160 clean")
 	b.Must(dns.in("server retire a --no-wait"))
 	a.SwitchOff()
-	b.Must("timeout 120 " + dns.in("server retire a"))
+	b.Must(dns.in("server retire a"))
 	settled("mon.d")
 	files.check(t, mounted)
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 // pidOn waits for a process of the host whose command line contains text.
 func pidOn(t *testing.T, h *harness.Node, text string) (found int) {
 	t.Helper()
-	within(t, 90, "a process "+text, func() bool {
+	testkit.Await(t, "a process "+text, func() bool {
 		for pid, line := range h.Processes() {
 			if strings.Contains(line, text) {
 				found = pid
@@ -35,7 +36,7 @@ func unmountAndWait(t *testing.T, h *harness.Node) {
 	t.Helper()
 	pid := pidOn(t, h, " mount ")
 	h.Must("capstan umount mnt")
-	within(t, 60, "the mount's process ends", func() bool { return h.Processes()[pid] == "" })
+	testkit.Await(t, "the mount's process ends", func() bool { return h.Processes()[pid] == "" })
 }
 
 func TestOneServerSupervisesItsDaemons(t *testing.T) {
@@ -65,14 +66,14 @@ func TestOneServerSupervisesItsDaemons(t *testing.T) {
 	unmountAndWait(t, h)
 	h.Must("kill -9 " + server)
 	gone := func() bool { return len(h.Processes()) == 0 }
-	within(t, 60, "the daemons die with the server", gone)
+	testkit.Await(t, "the daemons die with the server", gone)
 
 	server = h.Must(startServer)
 	awaitOutput(t, h, "capstan mount mnt && echo done", "done\n$")
 	files.check(t, h)
 	unmountAndWait(t, h)
 	h.Must("kill " + server)
-	within(t, 90, "the server stops", gone)
+	testkit.Await(t, "the server stops", gone)
 	awaitOutput(t, h, "grep stopping log", `(?s)mds\.solo.*osd\.0.*mon\.solo`)
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // ok-to-stop is needed most during an upgrade, so it must work with the older release.
@@ -36,7 +37,7 @@ func TestLongServersAreUpgradedInTurnAndAnOldOneIsRetired(t *testing.T) {
 			t.Fatalf("a hold was accepted while mon.%s is old: %s", h.Name, out)
 		}
 		h.Must(fmt.Sprint("kill ", pidOn(t, h, " server --osd-size")))
-		within(t, 90, "the server stops", func() bool { return len(h.Processes()) == 0 })
+		testkit.Await(t, "the server stops", func() bool { return len(h.Processes()) == 0 })
 		files.add(t, client)
 		h.Must(startServer)
 	}
@@ -48,7 +49,7 @@ func TestLongServersAreUpgradedInTurnAndAnOldOneIsRetired(t *testing.T) {
 	a.Must("kill " + retire)
 	awaitOutput(t, a, "cat log", "interrupted.*finishes the work")
 	d.Must(fmt.Sprint("kill ", pidOn(t, d, " server --osd-size")))
-	a.Must("timeout 120 capstan server retire d")
+	a.Must("capstan server retire d")
 	awaitHealthy(t, a, 3)
 	files.check(t, client)
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const shared = "ceph.dir.pin.shared"
@@ -61,19 +62,19 @@ func TestRanksShareADirectory(t *testing.T) {
 		for i := range made {
 			before[i] = made[i].Load()
 		}
-		within(t, 120, what, func() bool {
+		testkit.Await(t, what, func() bool {
 			return t.Failed() || !slices.ContainsFunc([]int{0, 1, 2, 3}, func(i int) bool { return made[i].Load() < before[i]+20 })
 		})
 	}
 	progress("all begin")
 	must(t, unix.Setxattr(filepath.Join(mounts[0], "s"), shared, []byte("1"), 0))
-	within(t, 120, "three ranks have names of it", sharers("3"))
+	testkit.Await(t, "three ranks have names of it", sharers("3"))
 	progress("all go on with three ranks")
 	for _, rank := range []int{1, 0} {
 		c.Kill(held[rank])
 		progress(fmt.Sprintf("all go on after rank %d has died", rank))
 	}
-	within(t, 120, "one rank has all names again", func() bool {
+	testkit.Await(t, "one rank has all names again", func() bool {
 		unix.Setxattr(filepath.Join(mounts[1], "s"), shared, []byte("0"), 0) // what is in use just then stays, and is asked for again
 		return sharers("1")()
 	})

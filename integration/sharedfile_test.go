@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // twoHosts has a file open on two mounts, and a local copy as the oracle. No timer flushes a buffer.
@@ -100,7 +101,7 @@ func (h *twoHosts) stat(path string) os.FileInfo {
 // buffer writes at off until the host buffers it.
 func (h *twoHosts) buffer(host int, off int64) {
 	h.t.Helper()
-	within(h.t, 30, "a write is buffered", func() bool { h.write(host, off, 1000); return h.stats(host).Buffered > 0 })
+	testkit.Await(h.t, "a write is buffered", func() bool { h.write(host, off, 1000); return h.stats(host).Buffered > 0 })
 }
 
 const (
@@ -154,7 +155,7 @@ func TestSharedFileLazyIO(t *testing.T) {
 			must(t, unix.Flock(int(h.files[0].Fd()), unix.LOCK_EX))
 		}
 		// Not by stats: a child process closes its copy of the descriptor, which stores the data.
-		within(t, 30, "a write is not visible yet", func() bool {
+		testkit.Await(t, "a write is not visible yet", func() bool {
 			h.write(0, 100, 1000)
 			var seen [2][1]byte
 			for i, f := range h.files {
@@ -265,7 +266,7 @@ func TestSharedFileInterleavedRecordsAreBuffered(t *testing.T) {
 	h := newTwoHosts(t)
 	const records, size = 300, 4000
 	round := 0
-	within(t, 60, "both hosts buffer", func() bool {
+	testkit.Await(t, "both hosts buffer", func() bool {
 		round++
 		h.open(fmt.Sprint("f", round), os.O_WRONLY, os.O_WRONLY)
 		before := [...]uint64{h.stats(0).Flights, h.stats(1).Flights}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/browser"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestDashboardShowsVolumesAndBuckets(t *testing.T) {
@@ -36,5 +37,5 @@ func TestDashboardShowsVolumesAndBuckets(t *testing.T) {
 	}
 	p.shoot("shares")
 	p.Window(360, 700, "dark")
-	within(t, 30, "the page fits a narrow window", func() bool { return p.Eval("document.documentElement.scrollWidth <= innerWidth") == "true" })
+	testkit.Await(t, "the page fits a narrow window", func() bool { return p.Eval("document.documentElement.scrollWidth <= innerWidth") == "true" })
 }

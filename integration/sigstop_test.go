@@ -8,7 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // sigstop stops a process and waits for that. kill(2) returns earlier, and on a busy machine other
@@ -21,12 +22,9 @@ func sigstop(t *testing.T, pid int) {
 		state := stat[bytes.LastIndexByte(stat, ')')+1:]
 		return err == nil && (bytes.HasPrefix(state, []byte(" R")) || bytes.HasPrefix(state, []byte(" S")))
 	}
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	testkit.Await(t, fmt.Sprint("the stop of process ", pid), func() bool {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		must(t, err)
-		if !slices.ContainsFunc(threads, mayRun) {
-			return
-		}
-	}
-	t.Errorf("process %d still runs after SIGSTOP", pid)
+		return !slices.ContainsFunc(threads, mayRun)
+	})
 }

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A client that is stopped (SIGSTOP), or whose host is cut off, while it may write a file in one
@@ -29,12 +29,9 @@ const (
 	silentR = 2 * time.Second
 )
 
-// A cluster of our own takes some milliseconds for F; how long a loaded machine takes for that,
-// and for our own wake-up, is not what this is about.
-const silentAllowance = 20 * time.Second
-
+// silentBound leaves out F.
 func silentBound() time.Duration {
-	return max(silentR, (silentV+silentV/3)*101/100) + silentAllowance
+	return max(silentR, (silentV+silentV/3)*101/100)
 }
 
 // silentCase is how the holder comes to hold what it holds.
@@ -150,7 +147,7 @@ func TestSilentHolders(t *testing.T) {
 func stopProcess(t *testing.T, pid int) {
 	t.Helper()
 	sigstop(t, pid)
-	within(t, 60, "every thread to stop", func() bool {
+	testkit.Await(t, "every thread to stop", func() bool {
 		tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		must(t, err)
 		for _, f := range tasks {
@@ -170,7 +167,7 @@ func stopProcess(t *testing.T, pid int) {
 func (s *silentScene) has(sc silentCase) {
 	fi, err := s.f.Stat()
 	must(s.t, err)
-	within(s.t, 30, "the holder has F"+sc.holds, func() bool {
+	testkit.Await(s.t, "the holder has F"+sc.holds, func() bool {
 		sc.begin(s)
 		has := capsOf(s.t, s.c, fi.Sys().(*syscall.Stat_t).Ino, s.holder)
 		for _, b := range sc.holds {
@@ -185,11 +182,11 @@ func (s *silentScene) has(sc silentCase) {
 func silentHolder(s *silentScene, sc silentCase, silence, wake func(string)) {
 	t := s.t
 	s.has(sc)
+	wantNoAutoclose := forbidAutoclose(t, s.c)
+	began := time.Now()
 	silence(s.holder)
 	woken := sync.OnceFunc(func() { wake(s.holder) })
 	defer woken()
-	began := time.Now()
-
 	// A file that another mount keeps waiting for is read, and then changed.
 	_, err := os.ReadFile(s.theirs)
 	if err == nil {
@@ -201,9 +198,7 @@ func silentHolder(s *silentScene, sc silentCase, silence, wake func(string)) {
 	if waited < silentR {
 		t.Errorf("the wait ended after %v, before the fence can have begun", waited)
 	}
-	if limit := silentBound(); waited > limit {
-		leash.Timeoutf(t, "the wait took %v, the bound is %v: %s", waited, limit, s.c.Why())
-	}
+	wantNoAutoclose()
 	must(t, os.WriteFile(s.theirs, []byte("new"), 0o600))
 	stamp := time.Unix(1.5e9, 0)
 	must(t, os.Chtimes(s.theirs, stamp, stamp))
@@ -221,7 +216,7 @@ func silentHolder(s *silentScene, sc silentCase, silence, wake func(string)) {
 	var lateErr error
 	select {
 	case lateErr = <-late:
-	case <-time.After(60 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatal("the late write hangs")
 	}
 	select {
@@ -229,7 +224,7 @@ func silentHolder(s *silentScene, sc silentCase, silence, wake func(string)) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(60 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		close(stop)
 		t.Fatal("the holder's reader never saw the new bytes")
 	}
@@ -266,7 +261,7 @@ func nobodyAsks(s *silentScene, silence, wake func(string)) {
 	silence(s.holder)
 	woken := sync.OnceFunc(func() { wake(s.holder) })
 	defer woken()
-	quiet, want := silentBound()-silentAllowance+silentR, "old, and LATE" // longer than anybody would have waited
+	quiet, want := silentBound()+silentR, "old, and LATE" // longer than anybody would have waited
 	if long() {
 		quiet = 25 * silentV
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // overwrite keeps the size of f, so it needs no room in any quota.
@@ -49,7 +50,7 @@ func TestWhatUsersSnapshotsKeepCountsAgainstTheirQuotas(t *testing.T) {
 		userRuns(t, uid, m+dir, refused, "dd if=/dev/zero of=g bs=1M count=1 conv=fsync")
 	}
 	userRuns(t, 1002, m+"/home/1002", "", overwrite+"; mkdir .snap/mine; rm f")
-	within(t, 60, "the charge for a deleted file", func() bool { return usedByUser(t, c, m+"/home", 1002) == 3*mib })
+	testkit.Await(t, "the charge for a deleted file", func() bool { return usedByUser(t, c, m+"/home", 1002) == 3*mib })
 	for i := range 4 {
 		userRuns(t, 1003, m+"/home/1003", "", overwrite)
 		takeSnapshot(t, m+"/home/1003", fmt.Sprint("by-root-", i))
@@ -68,7 +69,7 @@ func TestWhatUsersSnapshotsKeepCountsAgainstTheirQuotas(t *testing.T) {
 	c.Must("fsck")
 	userRuns(t, 1001, m+"/home/1001", refused, "mkdir .snap/3")
 	userRuns(t, 1001, m+"/home/1001", "", "rmdir .snap/1 .snap/2")
-	within(t, 120, "the end of the charge", func() bool { return usedByUser(t, c, m+"/home", 1001) == 3*mib })
+	testkit.Await(t, "the end of the charge", func() bool { return usedByUser(t, c, m+"/home", 1001) == 3*mib })
 	userRuns(t, 1001, m+"/home/1001", "", "mkdir .snap/3")
 
 	userRuns(t, 1004, m+"/project/d", "", programForUsers(t)+" snap schedule . --every 1s --keep-last 100")
@@ -112,7 +113,7 @@ func TestRootGovernsSnapshots(t *testing.T) {
 	}
 
 	c.Must("config", "set", "snapshot_takers", "root")
-	within(t, 60, "the setting", func() bool { return scriptOf(1001, home, `mkdir "$1/deep/.snap/$RANDOM$RANDOM"`).Run() != nil })
+	testkit.Await(t, "the setting", func() bool { return scriptOf(1001, home, `mkdir "$1/deep/.snap/$RANDOM$RANDOM"`).Run() != nil })
 	userRuns(t, 1001, home, "not permitted", capstan+"snap schedule deep --every 1h --keep-last 1")
 	c.Must("snap", "protect", "--off", home+"/.snap/audit")
 	userRuns(t, 1001, home, "", "rmdir .snap/audit; for s in $(ls deep/.snap); do rmdir deep/.snap/$s; done")
@@ -133,7 +134,7 @@ func TestExpendableSnapshotsGoWhenSpaceIsShort(t *testing.T) {
 	saysEventually(t, c, []string{"scheduled-", "(expendable)"}, "snap", "ls", m+"/scratch")
 	sh(t, m, "rm scratch/old")
 	const write = "dd if=/dev/urandom of=scratch/new bs=1M count=80 conv=fsync status=none"
-	within(t, 180, "room for a file that does not fit beside the snapshot", func() bool {
+	testkit.Await(t, "room for a file that does not fit beside the snapshot", func() bool {
 		return scriptOf(0, m, `cd "$1"; `+write+" 2>&1 || { sleep 8; exit 1; }").Run() == nil
 	})
 	saysEventually(t, c, []string{"deleted the expendable snapshot scheduled-", "of /scratch, because space is short"}, "events")

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // stamper has processes write a round number to each page of their files, first page to last, round after
@@ -72,7 +74,7 @@ func TestSnapshotsOfBusyMappingsShowOneInstant(t *testing.T) {
 // snapshotsWithStamps takes snapshots until three have shown new rounds.
 func snapshotsWithStamps(t *testing.T, dir string, files int) {
 	taken, advances, newest := 0, 0, uint64(1)
-	within(t, 120, "three snapshots with new rounds", func() bool {
+	testkit.Await(t, "three snapshots with new rounds", func() bool {
 		taken++
 		snap := takeSnapshot(t, dir, fmt.Sprint(taken))
 		var rounds []uint64

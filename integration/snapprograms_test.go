@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestSnapshotsActLikeAReadOnlyMount(t *testing.T) {
@@ -45,7 +46,7 @@ func TestSnapshotsActLikeAReadOnlyMount(t *testing.T) {
 	times := func(mount string) string { return sh(t, mount, "stat -c '%.9Y %.9Z' d/.snap") }
 	for _, change := range []string{"mkdir d/.snap/three", "rmdir d/.snap/one"} {
 		before := times(a)
-		within(t, 30, "the same times on both mounts", func() bool { return times(b) == before })
+		testkit.Await(t, "the same times on both mounts", func() bool { return times(b) == before })
 		sh(t, a, change)
 		if times(a) <= before {
 			t.Errorf("%s has moved the times of .snap from %s to %s", change, before, times(a))
@@ -147,6 +148,6 @@ func TestTheBackupGuide(t *testing.T) {
 	sh(t, night, `grep -q tuesday night; test ! -w night; test "$(stat -c %i night)" = "$(stat -c %i "$1/home/night")"`, m)
 	refuses(t, c, []string{"in a snapshot"}, "purge", night, "--unused", "1s")
 	sh(t, m, "rmdir home/.snap/tuesday")
-	within(t, 60, "ESTALE", func() bool { _, err := os.ReadFile(night + "/night"); return errors.Is(err, unix.ESTALE) })
+	testkit.Await(t, "ESTALE", func() bool { _, err := os.ReadFile(night + "/night"); return errors.Is(err, unix.ESTALE) })
 	c.Unmount(night)
 }

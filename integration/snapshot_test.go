@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // snapSample fills a directory with each kind of entry, and syncs nothing.
@@ -63,7 +64,7 @@ func resultOf[T any](t *testing.T, c *harness.Cluster, args ...string) (result T
 
 func awaitNoSnapshots(t *testing.T, c *harness.Cluster) {
 	t.Helper()
-	within(t, 120, "all snapshots are trimmed", func() bool {
+	testkit.Await(t, "all snapshots are trimmed", func() bool {
 		time.Sleep(time.Second)
 		return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 0
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -61,7 +62,7 @@ func TestSnapDiffRestoreAndClone(t *testing.T) {
 
 	want := tree(t, second)
 	sh(t, m, "rmdir */.snap/*; rm -r t")
-	within(t, 120, "only the clone's origin is left", func() bool { return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 1 })
+	testkit.Await(t, "only the clone's origin is left", func() bool { return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 1 })
 	sh(t, m+"/clone", snapChanges)
 	sameTree(t, tree(t, c.Mount()+"/clone"), want)
 	c.Must("fsck")
@@ -167,7 +168,7 @@ func TestSnapScheduleRetainsAndSurvivesAFailover(t *testing.T) {
 	if s := resultOf[wire.SnapSchedule](t, c, "snap", "schedule", dir); s.EverySeconds != 1 || s.Last != 2 {
 		t.Fatalf("schedule: %+v", s)
 	}
-	within(t, 60, "the newest two are retained", func() bool {
+	testkit.Await(t, "the newest two are retained", func() bool {
 		list := resultOf[[]printed.Snapshot](t, c, "snap", "ls", dir)
 		return len(list) == 3 && list[0].Name == "manual" && list[1].ID > list[0].ID+3
 	})
@@ -305,7 +306,7 @@ func TestFullClusterDeletesSnapshots(t *testing.T) {
 	saysEventually(t, c, []string{"space is also held by 1 snapshots, the oldest being /t/.snap/s"}, "health")
 	sh(t, m, "rmdir t/.snap/s")
 	awaitNoSnapshots(t, c)
-	within(t, 60, "the space returns", func() bool { return writeSynced(m+"/t/f", bytes.Repeat([]byte("x"), 20<<20)) == nil })
+	testkit.Await(t, "the space returns", func() bool { return writeSynced(m+"/t/f", bytes.Repeat([]byte("x"), 20<<20)) == nil })
 }
 
 func TestDatabasesRecoverFromClonesTakenUnderLoad(t *testing.T) {
@@ -324,13 +325,13 @@ func TestDatabasesRecoverFromClonesTakenUnderLoad(t *testing.T) {
 		yes 'begin; insert into a values (randomblob(900)); insert into b values (1); commit;' | sqlite3 "$1/$mode" & done; wait`))
 	ended, committed := make(chan int), 0
 	go func() { ended <- p.bench(2*time.Minute, true) }()
-	within(t, 120, "transactions run", func() bool {
+	testkit.Await(t, "transactions run", func() bool {
 		committed = p.rows()
 		return committed >= 100
 	})
 	snap := takeSnapshot(t, b+"/live", "s")
 	later := p.rows()
-	within(t, 120, "they go on", func() bool { return p.rows() >= later+50 })
+	testkit.Await(t, "they go on", func() bool { return p.rows() >= later+50 })
 	stopSQLite()
 	p.crash()()
 	<-ended
@@ -353,7 +354,7 @@ func TestCSIRestoresTheSnapshotOfADeletedVolume(t *testing.T) {
 	want := fullListing(t, admin+"/volumes/data")
 	r, err := d.CreateSnapshot(t.Context(), &spec.CreateSnapshotRequest{Name: "s", SourceVolumeId: id})
 	must(t, errors.Join(err, d.delete(id)))
-	within(t, 60, "the volume is emptied", func() bool { return sh(t, admin, "ls -A volumes/.removed.data.*") == "" })
+	testkit.Await(t, "the volume is emptied", func() bool { return sh(t, admin, "ls -A volumes/.removed.data.*") == "" })
 	restore := func(name string, size int64) error {
 		source := &spec.VolumeContentSource_Snapshot{Snapshot: &spec.VolumeContentSource_SnapshotSource{SnapshotId: r.Snapshot.SnapshotId}}
 		return csiErr(d.CreateVolume(t.Context(), &spec.CreateVolumeRequest{Name: name, VolumeCapabilities: []*spec.VolumeCapability{d.use},
@@ -366,7 +367,7 @@ func TestCSIRestoresTheSnapshotOfADeletedVolume(t *testing.T) {
 	must(t, errors.Join(d.attach("restored"), d.stage("restored")))
 	wantListing(t, d.path("stage"), want)
 	must(t, errors.Join(d.unstage("restored"), d.detach("restored", d.node), d.delete("restored"), d.delete("data")))
-	within(t, 60, "nothing is left", func() bool { return sh(t, admin, "ls -A volumes") == "" })
+	testkit.Await(t, "nothing is left", func() bool { return sh(t, admin, "ls -A volumes") == "" })
 	awaitNoSnapshots(t, c)
 }
 
@@ -374,7 +375,7 @@ func TestFsckFindsAndFreesOldData(t *testing.T) {
 	c := snapCluster(t, harness.Secure())
 	m := c.Mount()
 	sh(t, m, "seq 5000 >f; mkdir .snap/s; echo x >f; seq 5000 >f; sync f; mkdir .snap/gone; rmdir .snap/gone")
-	within(t, 120, "the second snapshot is trimmed", func() bool { return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 1 })
+	testkit.Await(t, "the second snapshot is trimmed", func() bool { return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 1 })
 	var st unix.Stat_t
 	must(t, unix.Stat(m+"/f", &st))
 	c.Unmount(m)
@@ -389,7 +390,7 @@ func TestFsckFindsAndFreesOldData(t *testing.T) {
 	keepFor(2)
 	refuses(t, c, []string{"SNAPSHOT_LEFTOVER snapshot 2"}, "fsck")
 	c.Kill("mds.a")
-	within(t, 60, "the repair", func() bool {
+	testkit.Await(t, "the repair", func() bool {
 		out, err := c.Run("fsck", "--repair")
 		t.Log(out)
 		return exitCode(err) == 1

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mds"
 )
 
@@ -62,7 +63,7 @@ func TestAFailingScheduleIsReported(t *testing.T) {
 	says(t, c, []string{"2s (seconds, not hours)"}, "snap", "schedule", m+"/full", "--every", "2", "--keep-last", "1")
 	saysEventually(t, c, []string{"SCHEDULE_FAILING", "/full are not taken: a directory may have 1024 snapshots"}, "health")
 	var list []mds.Schedule
-	within(t, 60, "the snapshot of /fine", func() bool {
+	testkit.Await(t, "the snapshot of /fine", func() bool {
 		list = resultOf[[]mds.Schedule](t, c, "snap", "schedules")
 		return len(list) == 2 && !list[0].LastSuccess.IsZero()
 	})
@@ -75,7 +76,7 @@ func TestAFailingScheduleIsReported(t *testing.T) {
 	}
 
 	sh(t, m, "rmdir full/.snap/{1,2}") // one is retained while the next is taken
-	within(t, 60, "health without the warning", func() bool {
+	testkit.Await(t, "health without the warning", func() bool {
 		out, err := c.Run("health")
 		return exitCode(err) < 2 && !strings.Contains(out, "SCHEDULE_FAILING")
 	})

@@ -7,11 +7,11 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const storeBlock = 4096
@@ -23,7 +23,7 @@ var dataBlock = bytes.Repeat([]byte("data"), storeBlock/4)
 func inPinnedDir(t *testing.T, args []string, test func(t *testing.T, c *harness.Cluster, a, b string)) {
 	for _, ranks := range []int{1, 3} {
 		t.Run(fmt.Sprint("ranks=", ranks), func(t *testing.T) {
-			c := harness.Up(t, harness.Limit(2*time.Minute), harness.Args(append([]string{"--ranks", fmt.Sprint(ranks)}, args...)...))
+			c := harness.Up(t, harness.Args(append([]string{"--ranks", fmt.Sprint(ranks)}, args...)...))
 			a, b := c.Mount()+"/d", c.Mount()+"/d"
 			must(t, os.Mkdir(a, 0o755))
 			must(t, unix.Setxattr(a, "ceph.dir.pin", fmt.Append(nil, ranks-1), 0))
@@ -207,7 +207,7 @@ func sparseFileCosts(t *testing.T, c *harness.Cluster, a, b string, size int64) 
 	used := osdUsage(t, c)
 	requestsAtMost(t, c, 60, "delete", func() {
 		must(t, os.Remove(a))
-		within(t, 60, "the last object to be purged", func() bool { return osdUsage(t, c) < used-1<<20 })
+		testkit.Await(t, "the last object to be purged", func() bool { return osdUsage(t, c) < used-1<<20 })
 	})
 }
 

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Both pools are split under load, an OSD is killed in the middle of it and comes back with PGs
@@ -28,23 +28,18 @@ func TestPoolsAreSplitUnderLoad(t *testing.T) {
 	}
 	more := func(n int) {
 		t.Helper()
-		for end, want := time.Now().Add(2*time.Minute), files()+n; files() < want; time.Sleep(50 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("the load stands still at %d files\n%s", files(), c.Why())
-			}
-		}
+		want := files() + n
+		testkit.Await(t, "more files", func() bool { return files() >= want })
 	}
 	split := func(pool, n string) {
 		t.Helper()
-		for end := time.Now().Add(2 * time.Minute); ; time.Sleep(200 * time.Millisecond) {
+		testkit.Await(t, "the split of "+pool, func() error {
 			out, err := c.Run("pool", "set", pool, "pg_num", n)
-			if err == nil {
-				return
-			}
-			if time.Now().After(end) || !strings.Contains(out, "try again") {
+			if err != nil && !strings.Contains(out, "try again") {
 				t.Fatalf("pool set %s pg_num %s: %v\n%s", pool, n, err, out)
 			}
-		}
+			return err
+		})
 	}
 	more(20)
 	split("data", "32")
@@ -52,11 +47,11 @@ func TestPoolsAreSplitUnderLoad(t *testing.T) {
 	more(20)  // the others go on, its parts too
 	c.Start() // it has slept through the split
 	more(20)
-	c.WaitClean(2 * time.Minute)
+	c.AwaitClean()
 	split("meta", "16") // directories and the rank's journal
 	more(20)
 	halt()
-	c.WaitClean(2 * time.Minute)
+	c.AwaitClean()
 	l.check(t, d)
 	c.Unmount(m)
 	m = c.Mount()

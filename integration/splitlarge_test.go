@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -36,16 +36,8 @@ func TestALargePGSplitsInTheBackground(t *testing.T) {
 	must(t, f.Sync())
 	must(t, f.Close())
 
-	until := func(what string, ok func() bool) {
-		t.Helper()
-		for end := time.Now().Add(time.Minute); !ok(); time.Sleep(100 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("%s takes too long\n%s", what, c.Why())
-			}
-		}
-	}
 	split := func(n string) {
-		until("the split to "+n, func() bool { _, err := c.Run("pool", "set", "data", "pg_num", n); return err == nil })
+		testkit.Await(t, "the split to "+n, func() bool { _, err := c.Run("pool", "set", "data", "pg_num", n); return err == nil })
 	}
 	osdsWithZero := func(metric string) (n int) {
 		zero := regexp.MustCompile(`(?m)^capstan_osd_` + metric + `\S* 0$`)
@@ -60,14 +52,14 @@ func TestALargePGSplitsInTheBackground(t *testing.T) {
 	split("4")
 	c.Kill("osd.1")
 	c.Start()
-	c.WaitClean(2 * time.Minute)
+	c.AwaitClean()
 	split("8")
-	until("the background pass", func() bool { return osdsWithZero("splits_unfinished") == 4 })
+	testkit.Await(t, "the background pass", func() bool { return osdsWithZero("splits_unfinished") == 4 })
 	if osdsWithZero("split_records_moved_total") == 4 {
 		t.Error("no OSD has deferred its split")
 	}
 	halt()
-	c.WaitClean(2 * time.Minute)
+	c.AwaitClean()
 	c.Unmount(m)
 	m = c.Mount()
 	l.check(t, filepath.Join(m, "d"))

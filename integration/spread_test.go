@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A large file that is read from one end to the other is served by every OSD, as a member and
@@ -56,15 +57,10 @@ func TestALargeReadTouchesAllMembers(t *testing.T) {
 	}
 	begin := time.Now()
 	// The first reads find members without a lease, which they ask for.
-	for end := time.Now().Add(5 * time.Minute); ; {
+	testkit.Await(t, "reads from every member", func() bool {
 		read(mnt)
 		n := served()
 		t.Logf("%v: served as members: %v", time.Since(begin).Round(time.Millisecond), n)
-		if n[0] > 0 && n[1] > 0 && n[2] > 0 {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("after five minutes members have served %v", n)
-		}
-	}
+		return n[0] > 0 && n[1] > 0 && n[2] > 0
+	})
 }

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // ranks is what the monitors say: who holds rank 0, in which state, and who stands by.
@@ -31,17 +31,13 @@ func ranks(c *harness.Cluster) (holder, state string, standbys []string) {
 // awaitRanks waits until holder's rank is active and the others stand by.
 func awaitRanks(t *testing.T, c *harness.Cluster, holder string, standbys ...string) {
 	t.Helper()
-	end := time.Now().Add(60 * time.Second)
-	for {
+	testkit.Await(t, fmt.Sprint(holder, " active, with the standbys ", standbys), func() error {
 		h, state, sb := ranks(c)
 		if h == holder && state == "active" && slices.Equal(sb, standbys) {
-			return
+			return nil
 		}
-		if time.Now().After(end) {
-			t.Fatalf("rank 0: %s, %s; standbys %v; want %s active and %v\n%s", h, state, sb, holder, standbys, c.Why())
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+		return fmt.Errorf("rank 0: %s, %s; standbys %v", h, state, sb)
+	})
 }
 
 // A standby takes the rank over with nobody's help, whether its holder died or fell silent. One
@@ -106,11 +102,7 @@ func TestStandbyTakesOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { twin.Process.Kill(); twin.Wait() }()
-	for end := time.Now().Add(60 * time.Second); c.Proc(first).PID != 0; time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s goes on beside its twin\n%s", first, c.Why())
-		}
-	}
+	testkit.Await(t, first+" ends beside its twin", func() bool { return c.Proc(first).PID == 0 })
 	put()
 	all()
 }

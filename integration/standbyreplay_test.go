@@ -2,34 +2,34 @@ package integration
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // awaitFollower waits until a standby has cached that many inodes of rank 0.
-func awaitFollower(t *testing.T, c *harness.Cluster, inodes int64) health.RankStatus {
+func awaitFollower(t *testing.T, c *harness.Cluster, inodes int64) (rank health.RankStatus) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	testkit.Await(t, fmt.Sprintf("a standby with %d inodes", inodes), func() error {
 		var s health.Status
 		out := c.Must("status", "--json")
 		if err := json.Unmarshal([]byte(out), &s); err != nil {
 			t.Fatal(err)
 		}
-		if f := s.Ranks[0].Failover; f != nil && f.Follower != nil && f.Follower.Inodes >= inodes {
-			return s.Ranks[0]
+		rank = s.Ranks[0]
+		if f := rank.Failover; f != nil && f.Follower != nil && f.Follower.Inodes >= inodes {
+			return nil
 		}
-		if time.Now().After(end) {
-			leash.Timeoutf(t, "no standby has %d inodes: %s", inodes, out)
-		}
-	}
+		return errors.New(out)
+	})
+	return rank
 }
 
 // The mount has more idle caps than a successor grants at once, and uses them right away.

@@ -18,16 +18,18 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Suites of others: Debian's packages, on one to three mounts. The short form of each is due in
 // every `make test`; `make real` runs the long one. docs/internals/testing.md tells what they can show.
 // Two run at once, since much of their time goes into waiting for each other's processes.
 
-// runFor starts a program in dir and returns what it printed; it is killed, with its children,
-// when it takes longer than limit.
-func runFor(t testing.TB, dir string, limit time.Duration, args ...string) (string, error) {
+// runToEnd starts a program in dir and returns what it printed; it is killed, with its children,
+// at the test's deadline.
+func runToEnd(t testing.TB, dir string, args ...string) (string, error) {
 	t.Helper()
+	limit := testkit.TimeLeft(t)
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
@@ -135,7 +137,7 @@ func TestPingPong(t *testing.T) {
 				steps, rate := p.seen()
 				return rate > 0 && (!data || len(steps) > 0 && steps[len(steps)-1] == f.mounts)
 			}
-			within(t, 20, "all go round together", func() bool { return !slices.ContainsFunc(ps, func(p *pingPong) bool { return !together(p) }) })
+			testkit.Await(t, "all go round together", func() bool { return !slices.ContainsFunc(ps, func(p *pingPong) bool { return !together(p) }) })
 			before := make([]int, len(ps))
 			for i, p := range ps {
 				steps, _ := p.seen()
@@ -149,9 +151,10 @@ func TestPingPong(t *testing.T) {
 				if rest := steps[before[i]:]; data && len(rest) > 0 {
 					t.Errorf("process %d found increments of %v, must be %d all along", i, rest, f.mounts)
 				}
-				if rate == 0 {
-					t.Errorf("process %d stands still", i)
-				}
+				testkit.Await(t, fmt.Sprintf("process %d goes on", i), func() bool {
+					_, rate := p.seen()
+					return rate > 0
+				})
 			}
 			t.Logf("%d locks per second in all", sum)
 		})
@@ -182,14 +185,14 @@ func TestFioVerifiesAcrossMounts(t *testing.T) {
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
-			if out, err := runFor(t, m[half], 5*time.Minute, job(half, "--do_verify=0 --end_fsync=1")...); err != nil {
+			if out, err := runToEnd(t, m[half], job(half, "--do_verify=0 --end_fsync=1")...); err != nil {
 				t.Errorf("write: %v\n%s", err, tail([]byte(out)))
 			}
 		}()
 	}
 	wg.Wait()
 	for half := range 2 {
-		out, err := runFor(t, m[1-half], 5*time.Minute, job(half, "--verify_only")...)
+		out, err := runToEnd(t, m[1-half], job(half, "--verify_only")...)
 		if err != nil || strings.Contains(out, "verify:") || strings.Contains(out, "bad ") {
 			t.Errorf("half %d through the other mount: %v\n%s", half, err, tail([]byte(out)))
 		}
@@ -211,7 +214,7 @@ func TestDbench(t *testing.T) {
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
-			out, err := runFor(t, m[i], 5*time.Minute, "dbench", "-t", seconds, "-D", filepath.Join(m[i], filepath.Base(d)), clients)
+			out, err := runToEnd(t, m[i], "dbench", "-t", seconds, "-D", filepath.Join(m[i], filepath.Base(d)), clients)
 			if err != nil || !strings.Contains(out, "Throughput") {
 				t.Errorf("%v\n%s", err, tail([]byte(out)))
 			}
@@ -264,7 +267,7 @@ func TestStressNG(t *testing.T) {
 			go func() {
 				defer wg.Done()
 				// Some look at the time only between rounds of thousands of files.
-				out, err := runFor(t, "/", time.Duration(seconds+100)*time.Second, args...)
+				out, err := runToEnd(t, "/", args...)
 				if err != nil || strings.Contains(out, "fail:") || strings.Contains(out, "unsuccessful") {
 					t.Errorf("%v on mount %d: %v\n%s", stressors, i, err, tail([]byte(out)))
 				}

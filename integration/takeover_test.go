@@ -19,6 +19,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // survivor is a mount whose process gets replaced, and the same directory on another mount.
@@ -59,7 +60,7 @@ func (s survivor) ask(t *testing.T) (p mountProcess, err error) {
 // processAfter waits for a process of a later generation.
 func (s survivor) processAfter(t *testing.T, generation int) (p mountProcess) {
 	t.Helper()
-	within(t, 60, "a process serves the mount", func() bool {
+	testkit.Await(t, "a process serves the mount", func() bool {
 		var err error
 		p, err = s.ask(t)
 		return err == nil && p.Generation > generation
@@ -129,7 +130,7 @@ func heldLocks(t *testing.T, s survivor) func() {
 			rival := openWith(t, filepath.Join(s.other, name), "")
 			expectErrno(t, name+" beside its holder", lock(rival), syscall.EAGAIN)
 			must(t, holders[name].Close())
-			within(t, 60, name+" is free after close", func() bool { return lock(rival) == nil })
+			testkit.Await(t, name+" is free after close", func() bool { return lock(rival) == nil })
 		}
 	}
 }
@@ -143,7 +144,7 @@ func lockWaiters(t *testing.T, s survivor) func() {
 		cmd.Dir = dir
 		must(t, cmd.Start())
 		waiters = append(waiters, cmd)
-		within(t, 60, "the waiter is queued", func() bool {
+		testkit.Await(t, "the waiter is queued", func() bool {
 			return slices.Contains(strings.Fields(s.Must("locks", holder.Name())), strconv.Itoa(cmd.Process.Pid))
 		})
 	}
@@ -330,11 +331,11 @@ func (s survivor) crashDuringInvalidation(t *testing.T) {
 	defer resume()
 	done := make(chan error, 2)
 	go func() { done <- readAt(size - 1) }()
-	within(t, 60, "the read waits for the OSD", func() bool {
+	testkit.Await(t, "the read waits for the OSD", func() bool {
 		return strings.Contains(s.Must("daemon", s.mnt, "waits", "--json"), "READ")
 	})
 	go func() { done <- unix.Fstat(int(rival.Fd()), &unix.Stat_t{}) }()
-	within(t, 60, "the revoke waits for the page", func() bool {
+	testkit.Await(t, "the revoke waits for the page", func() bool {
 		return exec.Command("sh", "-c", fmt.Sprintf("grep -q ') D ' /proc/%d/task/*/stat", old.PID)).Run() == nil
 	})
 	must(t, syscall.Kill(old.PID, syscall.SIGKILL))
@@ -365,13 +366,13 @@ func TestRestartWhenMoreGoesWrong(t *testing.T) {
 	must(t, unix.Flock(int(holder.Fd()), unix.LOCK_EX))
 	c.Must("blocklist", "add", s.process(t).Client)
 	rival = openWith(t, s.other+"/bystander", "")
-	within(t, 60, "the fenced mount loses its lock", func() bool { return tryLockKinds["flock"](rival) == nil })
+	testkit.Await(t, "the fenced mount loses its lock", func() bool { return tryLockKinds["flock"](rival) == nil })
 	s.crash(t)
 	expectErrno(t, "close after a fence", holder.Close(), syscall.EIO)
 
 	// No successor can start: the guard gives up, and nobody hangs.
 	must(t, errors.Join(os.Remove(conf), syscall.Kill(s.process(t).PID, syscall.SIGKILL)))
-	within(t, 60, "the mount is dead", func() bool {
+	testkit.Await(t, "the mount is dead", func() bool {
 		return errors.Is(unix.Statfs(s.mnt, &unix.Statfs_t{}), syscall.ENOTCONN)
 	})
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // busyLoop repeats a step until it is stopped or fails.
@@ -168,6 +170,6 @@ func awaitSteps(t *testing.T, loops []*busyLoop) {
 		before = append(before, l.steps.Load())
 	}
 	for i, l := range loops {
-		within(t, 60, fmt.Sprintf("loop %d goes on", i), func() bool { return t.Failed() || l.steps.Load() > before[i]+1 })
+		testkit.Await(t, fmt.Sprintf("loop %d goes on", i), func() bool { return t.Failed() || l.steps.Load() > before[i]+1 })
 	}
 }

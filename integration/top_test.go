@@ -13,13 +13,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A name with markup, terminal commands, a direction override and a byte that is not UTF-8, and how
@@ -108,8 +108,8 @@ func (w *topTotals) next() {
 // reach reads reports until a total is at least n, and returns it.
 func (w *topTotals) reach(key, what string, n float64) float64 {
 	w.t.Helper()
-	for end := time.Now().Add(time.Minute); math.Round(w.totals[key][what]) < n; w.next() {
-		if time.Now().After(end) {
+	for ; math.Round(w.totals[key][what]) < n; w.next() {
+		if testkit.TimeLeft(w.t) <= 0 {
 			leash.Timeoutf(w.t, "%s of %q does not reach %v: %v", what, key, n, w.totals)
 		}
 	}

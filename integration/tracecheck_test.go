@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // recording is a running `capstan trace` of all ranks.
@@ -29,7 +30,7 @@ func recordTrace(t *testing.T, c *harness.Cluster) *recording {
 	r.cmd.Stdout, r.cmd.Stderr = f, os.Stderr
 	must(t, r.cmd.Start())
 	must(t, f.Close())
-	within(t, 60, "the trace begins", func() bool {
+	testkit.Await(t, "the trace begins", func() bool {
 		info, err := os.Stat(r.path)
 		return err == nil && info.Size() > 0
 	})

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -132,7 +131,7 @@ func TestReleasedClusterGetsANewCA(t *testing.T) {
 		c.Kill(p.Name)
 		c.Start()
 	}
-	c.WaitClean(time.Minute)
+	c.AwaitClean()
 	authRefused(t, c, "capstan mon finalize", "auth", "replace-ca")
 	saysEventually(t, c, []string{"done"}, "mon", "finalize")
 

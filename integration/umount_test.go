@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestUmountLeavesNothingBuffered(t *testing.T) {
@@ -103,7 +104,7 @@ func TestKilledMountWithBufferedWritesDies(t *testing.T) {
 		must(t, syscall.Kill(p, syscall.SIGKILL))
 	}
 	for _, p := range all {
-		within(t, 30, fmt.Sprint("the end of process ", p), func() bool { return !hasState(p, "SRDT") })
+		testkit.Await(t, fmt.Sprint("the end of process ", p), func() bool { return !hasState(p, "SRDT") })
 	}
 }
 
@@ -135,7 +136,7 @@ func TestSIGTERMLeavesAnotherMountAlone(t *testing.T) {
 		c.Must("umount", "--lazy", mnt)
 		c.Must("mount", mnt)
 		must(t, syscall.Kill(old, syscall.SIGTERM))
-		within(t, 30, "the old process ends", func() bool {
+		testkit.Await(t, "the old process ends", func() bool {
 			_, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", old))
 			return err != nil
 		})

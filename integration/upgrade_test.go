@@ -42,7 +42,7 @@ func upgradeUnderLoad(t *testing.T, version string) {
 		dir := mounts.join(name)
 		must(t, os.Mkdir(dir[0], 0o755))
 		g.Go(func() error {
-			steps, err := run(storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: time.Minute})
+			steps, err := run(storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: stallLimit(time.Minute)})
 			t.Logf("%s: %d steps", name, steps)
 			return err
 		})
@@ -64,7 +64,7 @@ func upgradeUnderLoad(t *testing.T, version string) {
 			refuses(t, c, []string{"mon finalize"}, set...)
 		}
 		c.Restart(p.Name)
-		c.WaitClean(time.Minute)
+		c.AwaitClean()
 		time.Sleep(500 * time.Millisecond)
 	}
 	if finalized {

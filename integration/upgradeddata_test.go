@@ -17,6 +17,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -54,7 +55,7 @@ func moveToRawDevice(t *testing.T, c *harness.Cluster, binary, dir, device strin
 	o := &rawOSD{args: []string{"osd", "--conf", conf, "--id", strconv.Itoa(id), "--data", dir + "/" + name,
 		"--osd-device", device, "--log-level", "warn"}}
 	o.start(t, binary)
-	within(t, 60, name+" to start", func() bool {
+	testkit.Await(t, name+" to start", func() bool {
 		_, err := c.Run("daemon", "--dir", dir, name, "status")
 		return err == nil
 	})

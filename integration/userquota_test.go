@@ -19,6 +19,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -51,7 +52,7 @@ func quotaReport(t *testing.T, c *harness.Cluster, dir string) (r printed.QuotaR
 
 func awaitCounted(t *testing.T, c *harness.Cluster, dir string) {
 	t.Helper()
-	within(t, 60, "the end of counting", func() bool {
+	testkit.Await(t, "the end of counting", func() bool {
 		r := quotaReport(t, c, dir)
 		return r.Accounting && r.Counted == r.Inodes
 	})
@@ -171,7 +172,7 @@ func TestLongUserQuotas(t *testing.T) {
 		must(t, errors.Join(os.WriteFile(a+"/of-root", make([]byte, 3*mib), 0o644), os.WriteFile(a+"/gift", make([]byte, mib), 0o644)))
 		failsWith(t, "chown", os.Chown(a+"/gift", 1001, -1), syscall.EDQUOT)
 		onThreadOf(t, 1001, func() { failsWith(t, "deleting", os.Remove(b+"/own"), nil) })
-		within(t, 20, "room for the chown", func() bool { return os.Chown(a+"/gift", 1001, -1) == nil })
+		testkit.Await(t, "room for the chown", func() bool { return os.Chown(a+"/gift", 1001, -1) == nil })
 		onThreadOf(t, 1001, func() { wantRoom(t, b+"/again", mib) })
 	})
 	t.Run("setgid", func(t *testing.T) {
@@ -182,7 +183,7 @@ func TestLongUserQuotas(t *testing.T) {
 		f, size := b+"/soft", int64(2*mib)
 		must(t, errors.Join(os.WriteFile(f, nil, 0o644), os.Chown(f, 1002, 1002), os.Truncate(f, size), os.Truncate(f, size+1)))
 		c.Must("quota", "on", a, "--grace", "2s")
-		within(t, 30, "the end of the grace period", func() bool {
+		testkit.Await(t, "the end of the grace period", func() bool {
 			size += 2
 			return errors.Is(os.Truncate(f, size), syscall.EDQUOT)
 		})

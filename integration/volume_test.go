@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -114,7 +115,7 @@ func TestVolumes(t *testing.T) {
 			must(t, os.Link(web+"/g", fmt.Sprint(web, "/a/b/", i)))
 		}
 		for _, path := range []string{"/f", "/a/b", ""} {
-			_, err := harness.Ask(time.Minute, harness.Need(t, "chattr"), "+i", web+path)
+			_, err := harness.Ask(testkit.TimeLeft(t), harness.Need(t, "chattr"), "+i", web+path)
 			must(t, err)
 		}
 		c.Unmount(web)
@@ -124,13 +125,13 @@ func TestVolumes(t *testing.T) {
 		if v := volumeJSON[volume.Info](t, c, "create web --size 1G"); v.Used != 0 {
 			t.Errorf("the new volume of that name has %d bytes", v.Used)
 		}
-		eventually(t, "the removed volume", func() string {
+		testkit.Await(t, "the removed volume", func() error {
 			entries, err := os.ReadDir(whole + "/volumes")
 			must(t, err)
 			if len(entries) != 3 {
-				return fmt.Sprint(entries)
+				return fmt.Errorf("found %v", entries)
 			}
-			return ""
+			return nil
 		})
 		if list := volumeJSON[[]volume.Info](t, c, "ls"); len(list) != 2 || list[0].Name != "db" || list[0].Files != 2 {
 			t.Errorf("ls shows %+v", list)
@@ -162,11 +163,11 @@ func TestVolumesSpreadOverRanks(t *testing.T) {
 	if list, err := m.List(t.Context()); err != nil || len(list) != count {
 		t.Fatalf("%d volumes are listed: %v", len(list), err)
 	}
-	eventually(t, "the shares of the ranks", func() string {
+	testkit.Await(t, "the shares of the ranks", func() error {
 		ranks := resultOf[[]printed.RankSubtrees](t, c, "fs", "subtrees")
 		if len(ranks) != 3 || min(len(ranks[1].Subtrees), len(ranks[2].Subtrees)) <= count/4-8 {
-			return fmt.Sprint(ranks)
+			return fmt.Errorf("found %v", ranks)
 		}
-		return ""
+		return nil
 	})
 }

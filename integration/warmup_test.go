@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/base/warmup"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestWarmupFillsThePageCache(t *testing.T) {
@@ -63,7 +64,7 @@ func TestWarmupSaysWhatTheDiskCacheHas(t *testing.T) {
 	}
 	wantWhole := func(dir, when string) {
 		t.Helper()
-		within(t, 60, "a complete warmup "+when, func() bool {
+		testkit.Await(t, "a complete warmup "+when, func() bool {
 			got, err := warm(mnt, dir)
 			if (err == nil) != (got.Missing == 0) {
 				t.Fatalf("%s: %+v, %v", when, got, err)

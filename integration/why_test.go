@@ -3,6 +3,7 @@ package integration
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // blocked starts a command that is expected to hang and ends it with the test.
@@ -32,7 +34,7 @@ func blocked(t *testing.T, name string, args ...string) int {
 		cmd.Process.Kill()
 		select {
 		case <-done:
-		case <-time.After(20 * time.Second):
+		case <-time.After(testkit.TimeLeft(t)):
 			t.Errorf("%s %v still hangs", name, args)
 		}
 	})
@@ -42,21 +44,17 @@ func blocked(t *testing.T, name string, args ...string) int {
 // whyUntil asks why a process waits until the answer has all words.
 func whyUntil(t *testing.T, c *harness.Cluster, pid int, words ...string) string {
 	t.Helper()
-	out, missing := "", ""
-	for end := time.Now().Add(40 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	var out string
+	testkit.Await(t, fmt.Sprint("why ", pid), func() error {
 		out = c.Must("why", fmt.Sprint(pid))
-		missing = ""
 		for _, w := range words {
 			if !strings.Contains(out, w) {
-				missing = w
+				return fmt.Errorf("it does not say %q, but:\n%s", w, out)
 			}
 		}
-		if missing == "" {
-			return out
-		}
-	}
-	t.Fatalf("why %d never says %q, but:\n%s", pid, missing, out)
-	return ""
+		return nil
+	})
+	return out
 }
 
 // holder keeps a file open for reading and writing in a process of its own: one that has a
@@ -175,12 +173,12 @@ func TestWhyNamesTheMissingMember(t *testing.T) {
 	// dropped from the in-sync sets; but first the monitors must hear of it.
 	health := ""
 	var unwell error
-	for end := time.Now().Add(30 * time.Second); !strings.Contains(health, "PG_STUCK"); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("no PG is ever stuck:\n%s", health)
+	testkit.Await(t, "a stuck PG", func() error {
+		if health, unwell = c.Run("health"); !strings.Contains(health, "PG_STUCK") {
+			return errors.New(health)
 		}
-		health, unwell = c.Run("health")
-	}
+		return nil
+	})
 	if unwell == nil {
 		t.Fatalf("health ends with 0, and PGs are stuck:\n%s", health)
 	}
@@ -190,11 +188,7 @@ func TestWhyNamesTheMissingMember(t *testing.T) {
 	// The one whose death is reported first leaves the in-sync set at once.
 	says(t, c, []string{"osds", "not_asked", "is down and still in sync"}, "pg", "query", "2.0")
 	c.Start()
-	for end := time.Now().Add(60 * time.Second); syscall.Kill(pid, 0) == nil; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("the write still hangs with all OSDs back:\n%s", c.Must("why", fmt.Sprint(pid)))
-		}
-	}
+	testkit.Await(t, "the end of the write, with all OSDs back", func() bool { return syscall.Kill(pid, 0) != nil })
 	var late struct {
 		Total uint64
 		Ops   []struct {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // What a mount buffers under Fb, how it comes to be durable, and what each death loses
@@ -90,7 +91,7 @@ func TestBufferingComesAndGoesWithSharing(t *testing.T) {
 			t.Fatalf("beside another writer: %d of 5 writes buffered, %d written through", held, through)
 		}
 		must(t, g.Close())
-		within(t, 10, "buffering after the other host has left", func() bool {
+		testkit.Await(t, "buffering after the other host has left", func() bool {
 			held, _ := wrote(nil)
 			return held == 5
 		})
@@ -101,7 +102,7 @@ func TestBufferingComesAndGoesWithSharing(t *testing.T) {
 	for _, mode := range []int{os.O_RDONLY, os.O_RDWR} {
 		g, err := os.OpenFile(filepath.Join(idle, "f"), mode, 0)
 		must(t, err)
-		within(t, 20, "buffering beside an idle descriptor", func() bool {
+		testkit.Await(t, "buffering beside an idle descriptor", func() bool {
 			held, _ := wrote(nil)
 			return held == 5
 		})
@@ -181,12 +182,14 @@ func TestSyncIsDurableWithinDirtyExpire(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(m, fmt.Sprintf("f%d", i)), bytes.Repeat([]byte{'x'}, 100+i), 0o644))
 	}
 	unix.Sync()
-	time.Sleep(time.Second) // the promise under test
-	// Late is a time-out. Lost although the mount has nothing left to write is a wrong result.
-	pending := regexp.MustCompile(`(?m)^capstan_mount_(dirty_inodes|unsafe_requests)\S* [1-9].*`).FindString(c.Must("metrics", m))
-	if n := statsOf(t, c, m).Buffered; n > 0 || pending != "" {
-		leash.Timeoutf(t, "not durable after dirty_expire: %d bytes buffered %s", n, pending)
-	}
+	// The client's scenes check the moment of the write-back, in virtual time.
+	testkit.Await(t, "a write-back that nobody has asked for", func() error {
+		pending := regexp.MustCompile(`(?m)^capstan_mount_(dirty_inodes|unsafe_requests)\S* [1-9].*`).FindString(c.Must("metrics", m))
+		if n := statsOf(t, c, m).Buffered; n > 0 || pending != "" {
+			return fmt.Errorf("%d bytes buffered %s", n, pending)
+		}
+		return nil
+	})
 	c.KillMounts()
 	c.Kill()
 	c.Start()
@@ -273,7 +276,7 @@ func TestFullClusterShowsAtFsync(t *testing.T) {
 	for i := range durable + 1 {
 		must(t, os.Remove(filepath.Join(m, fmt.Sprintf("f%d", i))))
 	}
-	within(t, 30, "room to fsync again", func() bool {
+	testkit.Await(t, "room to fsync again", func() bool {
 		f, err := os.Create(filepath.Join(m, "again"))
 		if err != nil {
 			return false
@@ -282,7 +285,7 @@ func TestFullClusterShowsAtFsync(t *testing.T) {
 		_, err = f.Write(chunk)
 		return err == nil && f.Sync() == nil
 	})
-	within(t, 10, "buffering again", func() bool {
+	testkit.Await(t, "buffering again", func() bool {
 		before := statsOf(t, c, m)
 		must(t, os.WriteFile(filepath.Join(m, "small"), []byte("x"), 0o644))
 		return statsOf(t, c, m).Held > before.Held
@@ -293,8 +296,8 @@ func TestFullClusterShowsAtFsync(t *testing.T) {
 // is gone, every file that lost
 // some says so once to each open file, and the others go on.
 func TestEvictedMountSaysWhatItLost(t *testing.T) {
-	c := harness.Up(t, harness.Limit(time.Minute), harness.Args("--session-validity", "3s", "--revoke-deadline", "2s"))
-	a, b := c.Mount(), c.Mount()
+	c := harness.Up(t, harness.Args("--session-validity", "3s", "--revoke-deadline", "2s"))
+	a, b := c.Mount("--dirty-expire", "1m"), c.Mount()
 	must(t, os.WriteFile(filepath.Join(a, "calm"), []byte("calm"), 0o644))
 	c.Must("sync", a)
 	calm, err := os.OpenFile(filepath.Join(a, "calm"), os.O_RDWR, 0)
@@ -318,15 +321,15 @@ func TestEvictedMountSaysWhatItLost(t *testing.T) {
 			break
 		}
 		if try == 5 {
-			t.Skip("the mount was never stopped in time on this machine")
+			t.Fatal("the mount buffers no write")
 		}
 		must(t, f.Close())
-		within(t, 10, "the mount to be back", func() bool {
+		testkit.Await(t, "the mount to be back", func() bool {
 			_, err := os.Stat(filepath.Join(a, "calm"))
 			return err == nil
 		})
 	}
-	within(t, 10, "the error at fsync", func() bool { return f.Sync() != nil })
+	testkit.Await(t, "the error at fsync", func() bool { return f.Sync() != nil })
 	// The bytes are told once; where the create had not become durable either, its loss is a
 	// second thing to tell.
 	if err := f.Sync(); err != nil {

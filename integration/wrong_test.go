@@ -86,12 +86,12 @@ func TestDevScore(t *testing.T) {
 	harness.NeedMount(t)
 	bin := harness.Binary(t)
 	suite := []string{"sh", "-c", `! flock -n "$0/f" flock -n "$1/f" true`}
-	out, err := runFor(t, "/", time.Minute, append([]string{bin, "dev", "score", "--only", "flock-local,lost-write", "--"}, suite...)...)
+	out, err := runToEnd(t, "/", append([]string{bin, "dev", "score", "--only", "flock-local,lost-write", "--"}, suite...)...)
 	if err != nil || !strings.Contains(out, "1 of 2 caught") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	// One that fails where nothing is wrong has no score.
-	if out, err = runFor(t, "/", time.Minute, bin, "dev", "score", "--only", "flock-local", "--", "false"); err == nil || !strings.Contains(out, "can not be scored") {
+	if out, err = runToEnd(t, "/", bin, "dev", "score", "--only", "flock-local", "--", "false"); err == nil || !strings.Contains(out, "can not be scored") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }

@@ -101,7 +101,8 @@ func TestTheLocalFileSystemConforms(t *testing.T) {
 		t.Logf("no ext4 in a loop file: %s", why)
 		base = t.TempDir()
 	}
-	rep, err := Run(context.Background(), Config{Dirs: mountsBelow(t, base), Seed: nextSeed(t), Slice: 30 * time.Millisecond, Grace: 10 * time.Millisecond})
+	rep, err := Run(context.Background(), Config{Dirs: mountsBelow(t, base), Seed: nextSeed(t), Slice: 30 * time.Millisecond, Grace: 10 * time.Millisecond,
+		Patience: longPatience})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,6 +161,9 @@ func caught(t *testing.T, f Fault, check string, dirs []string) {
 		}
 	}
 }
+
+// longPatience is for runs that must lose no call. A part of it passes before a signal is repeated.
+const longPatience = 2 * time.Minute
 
 var runs atomic.Uint64
 

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // playRemoteParts lets the test binary be a launch command, "relay HOST COMMAND…", and sets up the
@@ -129,6 +131,7 @@ func overRelay(t *testing.T, hosts ...string) (cfg Config, dir string) {
 
 func mustConform(t *testing.T, cfg Config) {
 	t.Helper()
+	cfg.Patience = cmp.Or(cfg.Patience, longPatience)
 	rep, err := Run(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -253,14 +256,10 @@ func mustEnd(t *testing.T, pids string) {
 		t.Fatal(err)
 	}
 	for pid := range strings.FieldsSeq(string(text)) {
-		for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-			if args, _ := os.ReadFile("/proc/" + pid + "/cmdline"); !strings.Contains(string(args), Verb) {
-				break
-			}
-			if time.Now().After(end) {
-				t.Fatalf("process %s is left", pid)
-			}
-		}
+		testkit.Await(t, "the end of process "+pid, func() bool {
+			args, err := os.ReadFile("/proc/" + pid + "/cmdline")
+			return err != nil || !strings.Contains(string(args), Verb)
+		})
 	}
 }
 

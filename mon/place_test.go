@@ -18,7 +18,7 @@ func TestAnOSDIsRemovedOnlyWhenItHoldsNothing(t *testing.T) {
 	w.refuses(ENOENT, &OSDRemove{ID: 9})
 	w.down(0)
 	if held(w.s.OSD, 0) == 0 {
-		t.Skip("osd.0 holds no PG here")
+		t.Fatal("osd.0 holds no PG, so the test shows nothing")
 	}
 	w.refuses(EAGAIN, &OSDRemove{ID: 0}) // still in sync somewhere
 	w.do(w.drop(0))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -65,7 +66,7 @@ func serve(t testing.TB, n Network, addr string, accept func(*Conn) Handler, opt
 }
 
 func ctxFor(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -138,7 +139,7 @@ func TestSilentPeerIsDropped(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer nc.Close()
-		_ = nc.SetReadDeadline(time.Now().Add(5 * time.Second))
+		_ = nc.SetReadDeadline(time.Now().Add(testkit.TimeLeft(t)))
 		if _, err := io.ReadAll(nc); err != nil {
 			t.Errorf("wanted the end of the stream, got %v", err)
 		}
@@ -188,13 +189,11 @@ func TestFloodInBothDirections(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-			case <-time.After(10 * time.Second):
+			case <-time.After(testkit.TimeLeft(t)):
 				t.Fatal("stuck")
 			}
 		}
-		for c.Queued() != 0 {
-			time.Sleep(time.Millisecond)
-		}
+		testkit.Await(t, "an empty queue", func() bool { return c.Queued() == 0 })
 		c.Close()
 	})
 }
@@ -279,9 +278,7 @@ func TestQueueIsBounded(t *testing.T) {
 		t.Errorf("%v with %d bytes queued", err, c.Queued())
 	}
 	close(release)
-	for c.SendNow(99, &wire.Renew{}) != nil {
-		time.Sleep(time.Millisecond)
-	}
+	testkit.Await(t, "room in the queue", func() error { return c.SendNow(99, &wire.Renew{}) })
 	<-done
 	if got != sent+1 {
 		t.Errorf("%d frames sent, %d arrived", sent+1, got)

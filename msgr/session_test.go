@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -141,7 +142,7 @@ func TestSessionSurvivesBreaks(t *testing.T) {
 			for _, k := range []*counter{there, here} {
 				select {
 				case <-k.done:
-				case <-time.After(10 * time.Second):
+				case <-time.After(testkit.TimeLeft(t)):
 					t.Fatalf("%s stopped at %d", k.name, k.next)
 				}
 			}
@@ -174,12 +175,13 @@ func TestForgottenSessionIsToldToTheUser(t *testing.T) {
 	// A crash: no goodbye, the streams just end.
 	first.mu.Lock()
 	for fc := range first.conns {
-		fc.mu.Lock()
-		for fc.link == nil { // the server attaches the stream after it has answered the hello
-			fc.mu.Unlock()
-			time.Sleep(time.Millisecond)
+		// the server attaches the stream after it has answered the hello
+		testkit.Await(t, "the stream", func() bool {
 			fc.mu.Lock()
-		}
+			defer fc.mu.Unlock()
+			return fc.link != nil
+		})
+		fc.mu.Lock()
 		fc.closed = true
 		stream := fc.link
 		fc.mu.Unlock()
@@ -190,7 +192,7 @@ func TestForgottenSessionIsToldToTheUser(t *testing.T) {
 	serve(t, n, "mem:x", func(*Conn) Handler { return funcs{} }, Options{})
 	select {
 	case err = <-end:
-	case <-time.After(30 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatal("nothing was told")
 	}
 	if !errors.Is(err, ErrUnknownSession) {
@@ -247,12 +249,7 @@ func TestOneWaySessionIsAcknowledged(t *testing.T) {
 		}
 	}
 	<-k.done
-	for deadline := time.Now().Add(5 * time.Second); c.Queued() > 64<<10; {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d bytes are still unacknowledged", c.Queued())
-		}
-		time.Sleep(time.Millisecond)
-	}
+	testkit.Await(t, "acknowledgements", func() bool { return c.Queued() <= 64<<10 })
 }
 
 // A second stream for the same session wins even when the first one looks alive.

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -123,7 +124,7 @@ func TestALineThatBreaksAtOnceIsDialedAgain(t *testing.T) {
 	select {
 	case g := <-osds[0].got:
 		g.answer(&wire.OSDReply{})
-	case <-time.After(20 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatal("the operation waits for ever")
 	}
 	if r := <-ch; r.err != nil {
@@ -253,7 +254,7 @@ func TestOpsOfARemovedPoolEnd(t *testing.T) {
 			if !errors.Is(r.err, ErrPoolGone) {
 				t.Errorf("%+v", r)
 			}
-		case <-time.After(10 * time.Second):
+		case <-time.After(testkit.TimeLeft(t)):
 			t.Fatal("an operation waits for a pool that is gone")
 		}
 	}

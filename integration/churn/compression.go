@@ -42,8 +42,6 @@ func (d *director) expandPools(site.Injector) (victim string, repair func()) {
 
 // checkCompressed fails a run that has not reached compressed data.
 func (d *director) checkCompressed() {
-	site.Await(d.t, pace, func() error {
-		return site.Shell(d.cluster.Admin, "capstan df | grep -E 'pool data .* [1-9][0-9.]* [KM]iB compressed'")
-	})
+	site.AwaitSuccess(d.t, d.cluster.Admin, "capstan df | grep -E 'pool data .* [1-9][0-9.]* [KM]iB compressed'")
 	d.logf("%s", d.cluster.Admin.Must("capstan df"))
 }

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // pace is the mean rest between two operations of a worker.
@@ -87,7 +87,7 @@ func (c *crew) awaitOperations(n int64) {
 
 func (c *crew) await(progress func() bool) {
 	c.world.t.Helper()
-	site.Await(c.world.t, 20*time.Millisecond, func() error {
+	testkit.Await(c.world.t, "the workers", func() error {
 		made := progress()
 		c.world.must(c.failed())
 		if made {

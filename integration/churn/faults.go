@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // holdBudget limits a run to about one long fault, besides its absence.
@@ -40,7 +41,7 @@ func (d *director) expect(harm site.Harm) {
 	}
 	d.alone(func() {
 		for _, c := range d.cluster.Clients {
-			site.Await(d.t, time.Second, func() error { return site.Shell(c.Node, "capstan sync mnt") })
+			site.AwaitSuccess(d.t, c.Node, "capstan sync mnt")
 		}
 		d.harm = harm
 		if harm.Victim != nil {
@@ -79,7 +80,7 @@ func (d *director) awaitSpace() {
 	d.cluster.AwaitHealthy()
 	const probe = "dd if=/dev/zero of=mnt/probe bs=1M count=2 conv=fsync status=none && rm mnt/probe"
 	for _, c := range d.cluster.Clients {
-		site.Await(d.t, 300*time.Millisecond, func() error { return site.Shell(c.Node, probe) })
+		site.AwaitSuccess(d.t, c.Node, probe)
 	}
 }
 
@@ -88,7 +89,7 @@ func (d *director) takeOver(site.Injector) (victim string, repair func()) {
 	d.cluster.AwaitHealthy()
 	c := pick(d.rng, d.cluster.Clients...)
 	// A takeover gives up, harmlessly, if the mount needs too long to write its data.
-	site.Await(d.t, time.Second, c.TakeOver)
+	testkit.Await(d.t, "a takeover", c.TakeOver)
 	return c.Name, nil
 }
 

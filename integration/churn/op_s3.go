@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
@@ -42,7 +41,7 @@ func startGateway(w *world) *gateway {
 		g.keys[h.uid] = key
 	}
 	g.host.Must("umask 022; capstan s3 serve &")
-	site.Await(w.t, 100*time.Millisecond, func() error { return site.Shell(g.host, "curl -sSf --noproxy '*' "+gatewayURL+"/_health") })
+	site.AwaitSuccess(w.t, g.host, "curl -sSf --noproxy '*' "+gatewayURL+"/_health")
 	return g
 }
 

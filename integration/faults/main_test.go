@@ -26,9 +26,3 @@ func must(t *testing.T, err error) {
 
 // patience bounds the waits for applications to go on.
 const patience = 90 * time.Second
-
-// await repeats check until it returns nil.
-func await(t *testing.T, every time.Duration, check func() error) {
-	t.Helper()
-	site.AwaitFor(t, patience, every, check)
-}

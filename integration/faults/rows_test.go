@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 var rows = []row{
@@ -162,7 +163,7 @@ func contestFile(b *bench) time.Duration {
 	time.Sleep(10*time.Second - took)
 	heal()
 
-	await(b.t, 100*time.Millisecond, func() error { return victim.put(dir+"/back", nil) })
+	testkit.Await(b.t, "a write after the partition", func() error { return victim.put(dir+"/back", nil) })
 	victim.remount()
 	for _, path := range paths[1:] {
 		must(b.t, verifyFile(peer.agent, path))

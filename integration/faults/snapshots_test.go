@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/internal/sys"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // chainFiles take the numbers in turn. Each is changed in another way.
@@ -148,7 +149,7 @@ func (ch *chain) finish(cl *cluster, c *client) {
 	}
 	cl.Admin.Must("capstan fsck")
 	c.Must("rmdir mnt/chain/.snap/*")
-	await(c.t, time.Second, func() error {
+	testkit.Await(c.t, "the trim", func() error {
 		if left := cl.Admin.Must("capstan snap ls"); strings.Contains(left, "/.snap/") {
 			return fmt.Errorf("snapshots are not trimmed:\n%s", left)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // diagnoses has, for each kind of site.Fault, a pattern that `capstan why` must come to match while the
@@ -115,7 +116,7 @@ func (c *cluster) diagnosis(fault, victim string) *regexp.Regexp {
 
 func (c *cluster) awaitWhy(want *regexp.Regexp) (said string) {
 	c.t.Helper()
-	await(c.t, 500*time.Millisecond, func() (err error) {
+	testkit.Await(c.t, "an explanation", func() (err error) {
 		if said, err = c.Admin.Run("capstan why"); !want.MatchString(said) {
 			return errors.Join(err, fmt.Errorf("why does not match %s:\n%s", want, said))
 		}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // A step is one round of an application.
@@ -90,7 +92,7 @@ func (w *workload) record(wk *worker, on *client, began time.Time, err error) (m
 func (w *workload) awaitProgress() {
 	w.t.Helper()
 	from := time.Now()
-	await(w.t, 10*time.Millisecond, func() error {
+	testkit.Await(w.t, "a step of each worker", func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.halted {
@@ -101,6 +103,9 @@ func (w *workload) awaitProgress() {
 			if wk.last.Before(from) {
 				stuck = append(stuck, wk.name)
 			}
+		}
+		if stuck != nil && time.Since(from) > patience {
+			w.t.Fatalf("no progress for %v: %q", patience, stuck)
 		}
 		if stuck != nil {
 			return fmt.Errorf("no progress: %q", stuck)
@@ -117,7 +122,7 @@ func (w *workload) longestStep() (d time.Duration) {
 
 func (w *workload) stop() {
 	w.t.Helper()
-	await(w.t, 10*time.Millisecond, func() (err error) {
+	testkit.Await(w.t, "the end of the workers", func() (err error) {
 		w.locked(func() {
 			w.halted = true
 			if w.running > 0 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/internal/sys"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // mount is the shared directory as one client has mounted it.
@@ -63,8 +64,8 @@ func (c client) finish(what sys.Verb, done <-chan outcome) outcome {
 	select {
 	case o := <-done:
 		return o
-	case <-time.After(patience):
-		leash.Timeoutf(c.t, "%s: %s has not returned after %v", c.name, what, patience)
+	case <-time.After(testkit.TimeLeft(c.t)):
+		leash.Timeoutf(c.t, "%s: %s has not returned", c.name, what)
 		return outcome{}
 	}
 }

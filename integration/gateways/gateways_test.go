@@ -5,10 +5,10 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/sys"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // The test makes the same system calls on the plain mount and, through an agent, in the guest.
@@ -73,9 +73,6 @@ func (s *site) eachPair(t *testing.T, test func(t *testing.T, a, b client)) {
 // directories numbers those that meet makes.
 var directories atomic.Int32
 
-// patience bounds every wait.
-const patience = 2 * time.Minute
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -84,15 +81,13 @@ func must(t *testing.T, err error) {
 }
 
 // await repeats a command until it succeeds, and returns its output.
-func await(t *testing.T, what string, command func() (string, error)) string {
+func await(t *testing.T, what string, command func() (string, error)) (out string) {
 	t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(300 * time.Millisecond) {
-		out, err := command()
-		if err == nil {
-			return out
+	testkit.Await(t, what, func() (err error) {
+		if out, err = command(); err != nil {
+			return fmt.Errorf("%w\n%s", err, out)
 		}
-		if time.Now().After(end) {
-			leash.Timeoutf(t, "waited %v for %s: %v\n%s", patience, what, err, out)
-		}
-	}
+		return nil
+	})
+	return out
 }

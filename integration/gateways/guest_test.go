@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/sys"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // guest is Linux in QEMU, which has NFS and SMB clients whatever the machine's own kernel has.
@@ -35,7 +36,7 @@ func bootGuest(t *testing.T, host *harness.Node, kernel string) *guest {
 		-chardev socket,id=agent,path=agent -device virtio-serial-pci -device virtserialport,chardev=agent \
 		-kernel %q/vmlinuz -initrd initrd \
 		-append 'console=ttyS0 loglevel=5 panic=-1 mitigations=off no_timer_check tsc=reliable cryptomgr.notests' </dev/null &`, kernel))
-	must(t, listener.SetDeadline(time.Now().Add(patience)))
+	must(t, listener.SetDeadline(time.Now().Add(testkit.TimeLeft(t))))
 	conn, err := listener.Accept()
 	must(t, err)
 	return &guest{agent: sys.NewAgent(conn)}

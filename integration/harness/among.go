@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -63,8 +64,8 @@ func (m *mover) stay() {
 	close(m.stop)
 	select {
 	case <-m.done:
-	case <-time.After(time.Minute):
-		m.c.t.Errorf("a directory has been on its way for a minute:\n%s", m.c.Why())
+	case <-time.After(testkit.TimeLeft(m.c.t)):
+		m.c.t.Errorf("a directory is still on its way:\n%s", m.c.Why())
 		return
 	}
 	m.c.t.Logf("%d times a directory was handed over or shared, the longest took %v; %d times it was in use or gone",

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Host is a network namespace of its own whose only way to the cluster is a relay in the test:
@@ -194,7 +196,7 @@ func (h *Host) Mount(args ...string) string {
 		if s.err != nil {
 			h.c.t.Fatalf("mount on the host: %v\n%s\n%s", s.err, s.out, h.c.logs())
 		}
-	case <-time.After(2 * time.Minute):
+	case <-time.After(testkit.TimeLeft(h.c.t)):
 		h.c.t.Fatal("mount on the host: no end")
 	}
 	return mnt

@@ -16,12 +16,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 var build = sync.OnceValues(func() (string, error) {
@@ -86,6 +88,7 @@ type Cluster struct {
 	mover  *mover // with Among
 	mode   mode
 	limit  time.Duration // of the test; 0: the default
+	ending atomic.Bool   // the test is over, and may have left a cluster on which commands hang
 }
 
 // Option changes how a cluster is made.
@@ -158,7 +161,11 @@ func (c *Cluster) Stop() {
 
 // Run runs one capstan command and returns what it printed.
 func (c *Cluster) Run(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), max(90*time.Second, c.limit/10))
+	limit := max(90*time.Second, c.limit/10)
+	if !c.ending.Load() { // the test's deadline comes first, and keeps goroutine dumps
+		limit += max(0, testkit.TimeLeft(c.t))
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.bin, args...)
 	cmd.Env = append(os.Environ(), "CAPSTAN_CONF="+c.Conf())
@@ -253,18 +260,15 @@ func (c *Cluster) Kill(names ...string) {
 		}
 	}
 	for _, pid := range pids {
-		for range 500 {
+		testkit.Await(c.t, fmt.Sprint("the end of process ", pid), func() bool {
 			if syscall.Kill(pid, 0) != nil {
-				break
+				return true
 			}
 			// The first thread is a zombie before the others have let go of what is locked.
 			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 			threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
-			if bytes.Contains(b, []byte(") Z ")) && len(threads) <= 1 {
-				break
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+			return bytes.Contains(b, []byte(") Z ")) && len(threads) <= 1
+		})
 	}
 }
 
@@ -299,6 +303,7 @@ func (c *Cluster) end() {
 		c.mover.stay()
 	}
 	c.mode.stopping()
+	c.ending.Store(true)
 	for _, m := range c.mounts {
 		if _, err := c.Run("umount", m); err != nil {
 			leash.Unmount(m)
@@ -390,25 +395,36 @@ func (c *Cluster) logs() string {
 	return sb.String()
 }
 
-// WaitClean waits until every PG has all its replicas in sync, as `capstan status --json`
-// tells it.
+// AwaitClean waits until `capstan status` shows every PG with all its replicas in sync.
+func (c *Cluster) AwaitClean() {
+	c.t.Helper()
+	testkit.Await(c.t, "clean PGs", c.checkClean)
+}
+
+// WaitClean is AwaitClean with a limit of its own.
+//
+// Deprecated: A busy machine can exceed any limit. Use AwaitClean.
 func (c *Cluster) WaitClean(limit time.Duration) {
 	c.t.Helper()
-	var out string
-	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		var st struct {
-			PGs struct {
-				Total int `json:"total"`
-				Clean int `json:"clean"`
-			} `json:"pgs"`
+	began := time.Now()
+	testkit.Await(c.t, "clean PGs", func() error {
+		err := c.checkClean()
+		if err != nil && time.Since(began) > limit {
+			leash.Timeoutf(c.t, "the PGs did not become clean within %v:\n%v", limit, err)
 		}
-		out = c.Must("status", "--json")
-		if err := json.Unmarshal([]byte(out), &st); err != nil {
-			c.t.Fatalf("status --json: %v\n%s", err, out)
-		}
-		if st.PGs.Total > 0 && st.PGs.Clean == st.PGs.Total {
-			return
-		}
+		return err
+	})
+}
+
+func (c *Cluster) checkClean() error {
+	c.t.Helper()
+	var st struct{ PGs struct{ Total, Clean int } }
+	out := c.Must("status", "--json")
+	if err := json.Unmarshal([]byte(out), &st); err != nil {
+		c.t.Fatalf("status --json: %v\n%s", err, out)
 	}
-	leash.Timeoutf(c.t, "the PGs did not become clean within %v:\n%s", limit, out)
+	if st.PGs.Total == 0 || st.PGs.Clean != st.PGs.Total {
+		return errors.New(out)
+	}
+	return nil
 }

@@ -10,9 +10,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
-// patience bounds each command and each wait.
+// patience bounds each command.
 const patience = 4 * time.Minute
 
 // cluster drives Kubernetes with the commands that a user would type.
@@ -76,21 +78,10 @@ func (c cluster) fails(want, script string) {
 	}
 }
 
-func (c cluster) eventually(try func() error) {
-	c.Helper()
-	end := time.Now().Add(patience)
-	for err := try(); err != nil; err = try() {
-		if time.Now().After(end) {
-			c.Fatal("timed out: ", err)
-		}
-		time.Sleep(time.Second)
-	}
-}
-
 // await repeats a script until it succeeds with want in its output.
 func (c cluster) await(want, script string) {
 	c.Helper()
-	c.eventually(func() error {
+	testkit.Await(c.TB, script, func() error {
 		out, err := run("", script)
 		if err == nil && !strings.Contains(out, want) {
 			err = fmt.Errorf("%s\nprints %q, want %q", script, out, want)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"testing"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Each step builds on those before it.
@@ -88,7 +90,7 @@ func cachedStats(c cluster) {
 		c.must(err)
 		return n
 	}
-	c.eventually(func() error {
+	testkit.Await(c.TB, "cached stats", func() error {
 		before := reads()
 		took := c.sh(inPod("a", fmt.Sprint("cd /data; workload stat note ", calls)))
 		if n := reads() - before; n > calls/100 {
@@ -116,7 +118,7 @@ func deleteClaim(c cluster) {
 	}
 	before := used()
 	c.sh("kubectl delete pods,pvc --all")
-	c.eventually(func() error {
+	testkit.Await(c.TB, "free space", func() error {
 		if freed := before - used(); freed < 210<<20 {
 			return fmt.Errorf("deleting three replicas of 80 MiB has freed %d MiB", freed>>20)
 		}
@@ -189,7 +191,7 @@ func loseNode(c cluster) {
 		c.Fatal("the new pod cannot write: ", r.Errors)
 	}
 	c.prints("saved", inPod("new", fmt.Sprint("cat /data/note; workload check /data ", last)))
-	c.eventually(func() error {
+	testkit.Await(c.TB, "an error on the lost node", func() error {
 		r := old.report()
 		if r.Records != last {
 			c.Fatalf("the lost node wrote %d records after its volume had moved", r.Records-last)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // logger is a pod that runs `workload hold`.
@@ -27,7 +29,7 @@ func (c cluster) logger(pod string) logger {
 }
 
 func (l logger) report() (r report) {
-	l.eventually(func() error {
+	testkit.Await(l.TB, "a report of the workload", func() error {
 		resp, err := (&http.Client{Timeout: patience}).Get(l.url)
 		if err != nil {
 			return err
@@ -41,7 +43,7 @@ func (l logger) report() (r report) {
 func (l logger) progress() report {
 	sum := l.report()
 	goal := sum.Records + 3
-	l.eventually(func() error {
+	testkit.Await(l.TB, "progress of the workload", func() error {
 		r := l.report()
 		sum = (report{r.Records, append(sum.Errors, r.Errors...), max(sum.Pause, r.Pause)})
 		if r.Records < goal {

@@ -3,6 +3,8 @@ package kube
 import (
 	"fmt"
 	"strings"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // serveS3 follows the guide. Two gateways with TLS and a pod share the files of a claim.
@@ -23,7 +25,7 @@ func serveS3(c cluster) {
 	const endpoints = "kubectl -n capstan get endpointslices -l kubernetes.io/service-name=capstan-s3 " +
 		"-o jsonpath='{.items[*].endpoints[?(@.conditions.ready==true)].addresses[0]}'"
 	var gateways []string
-	c.eventually(func() error {
+	testkit.Await(c.TB, "the S3 gateway", func() error {
 		if gateways = strings.Fields(c.sh(endpoints)); len(gateways) != 2 {
 			return fmt.Errorf("the Service has the addresses %q", gateways)
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const serverPods = " -n capstan pods -l app.kubernetes.io/component=server"
@@ -50,7 +52,7 @@ func (c cluster) servers() []serverPod {
 // awaitReady waits until exactly the servers on the given nodes are ready.
 func (c cluster) awaitReady(want ...string) {
 	c.Helper()
-	c.eventually(func() error {
+	testkit.Await(c.TB, "ready servers", func() error {
 		var ready []string
 		for _, p := range c.servers() {
 			if !p.readySince().IsZero() {

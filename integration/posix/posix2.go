@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // asUser runs f on a thread with another identity; the thread ends with it.
@@ -452,7 +453,7 @@ func locks(t *testing.T, d string) {
 	select {
 	case err := <-got:
 		ok(t, err)
-	case <-time.After(time.Minute):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatal("the waiter was not woken")
 	}
 	ok(t, unix.Flock(int(b.Fd()), unix.LOCK_UN))

@@ -1,6 +1,7 @@
 package scale
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // site is the cluster of one row, with a bystander: a mount that uses nothing of the row's.
@@ -109,23 +110,23 @@ func (s *site) beside(job func() error) (latencies []time.Duration) {
 func (s *site) settle() samples {
 	_, err := unix.Getxattr(filepath.Dir(s.bystanderDir), "ceph.dir.rbytes", make([]byte, 32))
 	must(s.t, err)
-	const patience = 2 * time.Minute
+	var all samples
 	last, quiet := s.scrape().counted(), 0
-	for end := time.Now().Add(patience); ; {
-		time.Sleep(20 * time.Millisecond)
-		all := s.scrape()
+	testkit.Await(s.t, "an idle cluster", func() error {
+		time.Sleep(20 * time.Millisecond) // the span that must be quiet
+		all = s.scrape()
 		now := all.counted()
 		const idleWork = 20 // ticks and session renewals
 		if now[work]-last[work] >= idleWork || !slices.Equal(now[requests:], last[requests:]) || all.sum("objecter_ops_open") > 0 {
 			quiet = 0
 		} else if quiet++; quiet == 3 { // a split pauses while its last entry lingers for 20 ms
-			return all
+			return nil
 		}
-		if time.Now().After(end) {
-			leash.Timeoutf(s.t, "the cluster is still busy %v after the last call: counters went from %v to %v", patience, last, now)
-		}
+		busy := fmt.Errorf("counters went from %v to %v", last, now)
 		last = now
-	}
+		return busy
+	})
+	return all
 }
 
 // cpuTimes returns the CPU time that each process has used, apart from scrapes.

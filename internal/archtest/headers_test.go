@@ -12,31 +12,37 @@ import (
 	"testing"
 )
 
-// headerDirs are the trees that TestHeadersUseTheirStatements checks.
-var headerDirs = []string{"."}
-
 // A statement in a header, as in `if mu.Unlock(); done {`, hides a side effect behind a condition.
 func TestHeadersUseTheirStatements(t *testing.T) {
 	list, err := os.ReadFile("testdata/released.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	released, tree := strings.Split(string(list), "\n"), os.DirFS("../..")
+	released := strings.Split(string(list), "\n")
+	forEachGoFile(t, func(tree fs.FS, name string) error {
+		if slices.Contains(released, name) {
+			return nil
+		}
+		return checkHeaders(t, tree, name)
+	})
+}
+
+// forEachGoFile visits the files of all modules in the repository.
+func forEachGoFile(t *testing.T, check func(tree fs.FS, name string) error) {
+	tree := os.DirFS("../..")
 	visit := func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
 		case entry.IsDir() && (entry.Name() == "testdata" || name != "." && strings.HasPrefix(entry.Name(), ".")):
 			return fs.SkipDir
-		case !strings.HasSuffix(name, ".go") || slices.Contains(released, name):
+		case !strings.HasSuffix(name, ".go"):
 			return nil
 		}
-		return checkHeaders(t, tree, name)
+		return check(tree, name)
 	}
-	for _, dir := range headerDirs {
-		if err := fs.WalkDir(tree, dir, visit); err != nil {
-			t.Fatal(err)
-		}
+	if err := fs.WalkDir(tree, ".", visit); err != nil {
+		t.Fatal(err)
 	}
 }
 

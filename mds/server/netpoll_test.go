@@ -6,7 +6,8 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
-	"time"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestBusyGoroutineLetsAReadyReaderRun(t *testing.T) {
@@ -56,9 +57,7 @@ func TestBusyGoroutineLetsAReadyReaderRun(t *testing.T) {
 		if missed <= rounds/10 {
 			return
 		}
-		for read.Load() < written {
-			time.Sleep(time.Millisecond)
-		}
+		testkit.Await(t, "the reader", func() bool { return read.Load() >= written })
 	}
 	t.Errorf("the reader lagged in each of %d attempts", attempts)
 }

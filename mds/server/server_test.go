@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"sync"
@@ -11,15 +10,17 @@ import (
 	"github.com/rs/zerolog"
 
 	"errors"
+	"io"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mds/server"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/msgr"
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 	"github.com/capstan-fs/capstan/osd/server/store"
 	"github.com/capstan-fs/capstan/wire"
-	"io"
 )
 
 // world is a monitor and an OSD over a memory network; metadata daemons come and go.
@@ -106,20 +107,11 @@ func (w *world) session(nonce uint64) *session {
 }
 
 func (s *session) dial() {
-	ctx, cancel := context.WithTimeout(s.w.Context(), 10*time.Second)
-	defer cancel()
-	for {
-		c, err := msgr.DialSession(ctx, s.w.net, "mem:mds.a", msgr.Peer{Instance: s.inst, Cluster: cluster}, s, msgr.Options{Log: s.w.log})
-		if err == nil {
-			s.c = c
-			s.w.Cleanup(c.Close)
-			return
-		}
-		if ctx.Err() != nil {
-			s.w.Fatal(err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	testkit.Await(s.w, "a connection to the rank", func() (err error) {
+		s.c, err = msgr.DialSession(s.w.Context(), s.w.net, "mem:mds.a", msgr.Peer{Instance: s.inst, Cluster: cluster}, s, msgr.Options{Log: s.w.log})
+		return err
+	})
+	s.w.Cleanup(s.c.Close)
 }
 
 func (s *session) call(m wire.Message) wire.Message {
@@ -142,7 +134,7 @@ func (s *session) call(m wire.Message) wire.Message {
 	select {
 	case r := <-ch:
 		return r
-	case <-time.After(30 * time.Second):
+	case <-time.After(testkit.TimeLeft(s.w)):
 		s.w.Fatalf("no answer to %+v; what waits: %+v", m, s.w.d.Why())
 		return nil
 	}
@@ -155,7 +147,7 @@ func (s *session) reconnect() *wire.Reconnected {
 	select {
 	case r := <-s.back:
 		return r
-	case <-time.After(10 * time.Second):
+	case <-time.After(testkit.TimeLeft(s.w)):
 		s.w.Fatal("no answer to a reconnect")
 		return nil
 	}
@@ -214,13 +206,12 @@ func TestRestart(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	at := time.Now()
 	d = w.mds()
 	c = w.session(22)
 	c.open()
 	c.ask(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "d"})
-	if el := time.Since(at); el > 500*time.Millisecond {
-		t.Errorf("a start after a clean stop took %v", el)
+	if d.WaitedForLease() {
+		t.Error("a start after a clean stop has waited for a lease")
 	}
 	c.ask(wire.Request{Op: wire.OpMkdir, Ino: wire.RootIno, Name: "e", Mode: 0o755})
 	c3 := w.session(23)
@@ -241,6 +232,9 @@ func TestRestart(t *testing.T) {
 	}
 	c.open()
 	c.ask(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "e"})
+	if !d.WaitedForLease() {
+		t.Error("a start after a crash has waited for no lease")
+	}
 }
 
 // A rank that still replays has nothing to flush, so its stop must neither wait nor fail.
@@ -252,11 +246,7 @@ func TestStopDuringReplayIsClean(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := w.mds()
-	for deadline := time.Now().Add(time.Minute); d.State() != clustermap.RankReplay; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the rank is %v", d.State())
-		}
-	}
+	testkit.Await(t, "the replay", func() bool { return d.State() == clustermap.RankReplay })
 	if err := d.Close(); err != nil {
 		t.Error(err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -45,7 +46,7 @@ func TestNoRequestToRaftOutlastsClose(t *testing.T) {
 					if ok {
 						t.Fatal("a closed monitor reports success")
 					}
-				case <-time.After(20 * time.Second):
+				case <-time.After(testkit.TimeLeft(t)):
 					t.Fatal("the request still waits for Raft")
 				}
 			}

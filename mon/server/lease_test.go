@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,15 +17,11 @@ func TestNonVoterDoesNotConfirmALease(t *testing.T) {
 	mustFence(t, c, 1)
 	var leader string
 	var others []string
-	for ctx := within(t); ; {
+	testkit.Await(t, "a demotion", func() error {
 		leader = q.leader()
 		others = slices.DeleteFunc([]string{"a", "b", "c"}, func(n string) bool { return n == leader })
-		if err := q.up[leader].Demote(others[0]); err == nil {
-			break
-		} else if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-	}
+		return q.up[leader].Demote(others[0])
+	})
 	beacon := &wire.MDSBeacon{Seq: 1, Name: "a", Instance: wire.Instance{Kind: wire.KindMDS, Nonce: 1}, Addr: "mem:mds", Rank: wire.NoRank}
 	if _, err := c.Call(within(t), beacon); err != nil {
 		t.Fatal(err)
@@ -45,12 +42,7 @@ func TestLeaderHandsOver(t *testing.T) {
 	before := mustFence(t, c, 1)
 	old := q.up[q.leader()]
 	term := old.RaftState().Term
-	ctx := within(t)
-	for err := old.HandOver(); err != nil; err = old.HandOver() { // it may time out on a busy host
-		if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-	}
+	testkit.Await(t, "the hand-over", old.HandOver) // it may time out on a busy host
 	if now := old.RaftState(); now.State == "Leader" && now.Term == term {
 		t.Fatal("it still leads")
 	}

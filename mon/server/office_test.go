@@ -7,6 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -15,7 +16,7 @@ import (
 // between. What was asked of the first is forgotten: who asked must hear that, and ask again.
 func TestWhoAskedAnEarlierLeadershipIsSentAway(t *testing.T) {
 	net, cluster := msgr.NewMemory(), wire.UUID{1, 2, 3}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.TimeLeft(t))
 	defer cancel()
 	d, err := Start(ctx, Config{Net: net, Dir: t.TempDir(), Name: "a", Addr: "mem:mon.a", Cluster: cluster, Log: zerolog.Nop()})
 	if err != nil {
@@ -43,7 +44,7 @@ func TestWhoAskedAnEarlierLeadershipIsSentAway(t *testing.T) {
 	}
 	select {
 	case <-away:
-	case <-time.After(20 * time.Second):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatal("the connection goes on with a leader that knows nothing of it")
 	}
 }

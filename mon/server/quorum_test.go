@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 	"github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/monc"
@@ -142,19 +143,17 @@ func (q *trio) wipe(n string) {
 	}
 }
 
-func (q *trio) leader() string {
+func (q *trio) leader() (name string) {
 	q.t.Helper()
-	ctx := within(q.t)
-	for ctx.Err() == nil {
+	testkit.Await(q.t, "a leader", func() bool {
 		for n, d := range q.up {
 			if d.Leading() && !q.net.apart(n, "client") {
-				return n
+				name = n
 			}
 		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	q.t.Fatal("nobody leads")
-	return ""
+		return name != ""
+	})
+	return name
 }
 
 func (q *trio) client() *monc.Client {
@@ -176,11 +175,7 @@ func (q *trio) voter(n string) bool {
 
 func (q *trio) waitVoter(n string) {
 	q.t.Helper()
-	for ctx := within(q.t); !q.voter(n); time.Sleep(10 * time.Millisecond) {
-		if ctx.Err() != nil {
-			q.t.Fatalf("mon.%s does not vote", n)
-		}
-	}
+	testkit.Await(q.t, "mon."+n+" votes", func() bool { return q.voter(n) })
 }
 
 // fence commits one entry, and returns the epoch that holds it.
@@ -400,7 +395,7 @@ func TestQuorumStorm(t *testing.T) {
 		for i := 0; i < 3 && round%3 == 0; i++ {
 			select {
 			case <-progress:
-			case <-time.After(time.Minute):
+			case <-time.After(testkit.TimeLeft(t)):
 				t.Fatalf("round %d: all monitors run, but no call is answered", round)
 			}
 		}

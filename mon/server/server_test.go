@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/monc"
@@ -22,7 +23,7 @@ var cluster = wire.UUID{1, 2, 3}
 
 func within(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.TimeLeft(t))
 	t.Cleanup(cancel)
 	return ctx
 }

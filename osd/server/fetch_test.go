@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store"
@@ -20,7 +21,7 @@ func TestAReadDoesNotBlockTheWritesOfItsBatch(t *testing.T) {
 	o, maps := c.client(1)
 	data := make([]byte, 128<<10)
 	write(t, o, "o", data)
-	until(t, "all PGs have their members", func() bool { return full(maps.OSDMap()) })
+	testkit.Await(t, "all PGs have their members", func() bool { return full(maps.OSDMap()) })
 	pg := maps.OSDMap().PGOf(wire.ObjectID{Pool: 2, Name: "o"})
 	read(t, o, "o") // the primary has its leases now
 	d := c.osds[maps.OSDMap().PGs[pg].Primary]
@@ -45,7 +46,7 @@ func TestAReadDoesNotBlockTheWritesOfItsBatch(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(testkit.TimeLeft(t)):
 			t.Error("checkpoints wait for a read that waits for the end of the batch")
 		}
 	})

@@ -3,13 +3,15 @@ package server
 import (
 	"fmt"
 	"testing"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestClosedClientsLeaveNoDedupRecords(t *testing.T) {
 	c := newCluster(t, 3)
 	stays, maps := c.client(1)
 	write(t, stays, "o", []byte("x"))
-	until(t, "all PGs have their members", func() bool { return full(maps.OSDMap()) })
+	testkit.Await(t, "all PGs have their members", func() bool { return full(maps.OSDMap()) })
 	remembered := func() (n int) {
 		for _, d := range c.osds {
 			for _, s := range d.Query() {
@@ -27,7 +29,7 @@ func TestClosedClientsLeaveNoDedupRecords(t *testing.T) {
 		if o.Stats().Resent > 0 {
 			continue // a change of interval has left it with possible duplicates
 		}
-		until(t, "the record is gone", func() bool { return remembered() <= before })
+		testkit.Await(t, "the record is gone", func() bool { return remembered() <= before })
 		retired++
 	}
 	if retired == 0 || remembered() < 3 {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/osd"
@@ -24,7 +25,7 @@ func TestARottenRecordIsNoAbsentObject(t *testing.T) {
 	o, maps := c.client(1)
 	const name = "an_object_whose_record_rots"
 	write(t, o, name, []byte("content"))
-	until(t, "all replicas", func() bool { return full(maps.OSDMap()) })
+	testkit.Await(t, "all replicas", func() bool { return full(maps.OSDMap()) })
 	pg := maps.OSDMap().PGOf(wire.ObjectID{Pool: 2, Name: name})
 	i := int(maps.OSDMap().UpSet(pg)[0])
 	if err := c.osds[i].Close(); err != nil { // its cache goes, and the record is in meta.db
@@ -34,7 +35,7 @@ func TestARottenRecordIsNoAbsentObject(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	until(t, "primary again", func() bool { return full(maps.OSDMap()) && maps.OSDMap().PGs[pg].Primary == wire.OSDID(i) })
+	testkit.Await(t, "primary again", func() bool { return full(maps.OSDMap()) && maps.OSDMap().PGs[pg].Primary == wire.OSDID(i) })
 	f, err := os.OpenFile(fmt.Sprintf("%s/osd.%d/meta.db", c.dir, i), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +60,7 @@ func TestARottenRecordIsNoAbsentObject(t *testing.T) {
 	if rotten == 0 {
 		t.Fatal("the record is not in meta.db")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	defer cancel()
 	r, err := o.Do(ctx, wire.ObjectID{Pool: 2, Name: name}, []wire.ObjOp{{Kind: wire.ObjRead, Len: 100}}, objecter.Options{})
 	if err != nil || r.Errno != 0 || string(r.Ops[0].Data) != "content" {

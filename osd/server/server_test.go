@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mon"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/monc"
@@ -63,7 +64,7 @@ func newClusterWith(t testing.TB, osds int, set mon.Settings, core osd.Config) *
 }
 
 func (c *cluster) start(i int) {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(c.t))
 	defer cancel()
 	o, err := Start(ctx, Config{Net: c.net, Dir: fmt.Sprintf("%s/osd.%d", c.dir, i), ID: wire.OSDID(i), Listen: fmt.Sprintf("mem:osd.%d", i), MonAddrs: []string{"mem:mon"}, Cluster: c.uuid, Core: c.core, Log: c.log})
 	if err != nil {
@@ -84,17 +85,6 @@ func (c *cluster) client(n uint32) (*objecter.Objecter, *monc.Client) {
 	return o, m
 }
 
-// until waits for a state that comes by itself.
-func until(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(25 * time.Second); !ok(); {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 func full(m *clustermap.OSDMap) bool {
 	for _, p := range m.PGs {
 		if len(p.InSync) < 3 || p.Primary == wire.NoOSD {
@@ -106,7 +96,7 @@ func full(m *clustermap.OSDMap) bool {
 
 func write(t testing.TB, o *objecter.Objecter, name string, data []byte) wire.Version {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	defer cancel()
 	r, err := o.Do(ctx, wire.ObjectID{Pool: 2, Name: name}, []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: data}}, objecter.Options{})
 	if err != nil || r.Errno != 0 {
@@ -117,7 +107,7 @@ func write(t testing.TB, o *objecter.Objecter, name string, data []byte) wire.Ve
 
 func read(t testing.TB, o *objecter.Objecter, name string) []byte {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 	defer cancel()
 	r, err := o.Do(ctx, wire.ObjectID{Pool: 2, Name: name}, []wire.ObjOp{{Kind: wire.ObjRead, Len: 1 << 20}, {Kind: wire.ObjStat}}, objecter.Options{})
 	if err != nil || r.Errno != 0 {
@@ -164,7 +154,7 @@ func TestAClusterKeepsWhatItAnswered(t *testing.T) {
 		write(t, a, n, d)
 		want[n] = d
 	}
-	until(t, "all replicas back", func() bool { return full(maps.OSDMap()) })
+	testkit.Await(t, "all replicas back", func() bool { return full(maps.OSDMap()) })
 	// What the new store holds must be everything, byte for byte.
 	for n, d := range want {
 		pg := maps.OSDMap().PGOf(wire.ObjectID{Pool: 2, Name: n})
@@ -191,7 +181,7 @@ func TestDeadProcessIsReportedWithoutHeartbeats(t *testing.T) {
 	}
 	c.osds[1].Kill()
 	c.osds[1] = nil
-	until(t, "osd.1 down", func() bool { return !maps.OSDMap().OSDs[1].Up })
+	testkit.Await(t, "osd.1 down", func() bool { return !maps.OSDMap().OSDs[1].Up })
 }
 
 // The word of an earlier life that comes late, of a monitor that had kept it, does not keep the living
@@ -199,7 +189,7 @@ func TestDeadProcessIsReportedWithoutHeartbeats(t *testing.T) {
 func TestALateBootOfAnEarlierLife(t *testing.T) {
 	c := newCluster(t, 3)
 	_, maps := c.client(1)
-	until(t, "all replicas", func() bool { return full(maps.OSDMap()) })
+	testkit.Await(t, "all replicas", func() bool { return full(maps.OSDMap()) })
 	d := c.osds[1]
 	ghost := d.Instance()
 	ghost.Nonce++
@@ -213,8 +203,8 @@ func TestALateBootOfAnEarlierLife(t *testing.T) {
 		t.Fatal(r, err)
 	}
 	m.Close()
-	until(t, "the ghost", func() bool { return maps.OSDMap().Epoch >= b.Epoch })
-	until(t, "osd.1 as it lives", func() bool {
+	testkit.Await(t, "the ghost", func() bool { return maps.OSDMap().Epoch >= b.Epoch })
+	testkit.Await(t, "osd.1 as it lives", func() bool {
 		o := maps.OSDMap().OSDs[1]
 		return o.Up && o.Instance == d.Instance() && full(maps.OSDMap())
 	})
@@ -225,7 +215,7 @@ func TestALateBootOfAnEarlierLife(t *testing.T) {
 func TestALineThatBreaksAtOnceIsDialedAgain(t *testing.T) {
 	c := newCluster(t, 3)
 	o, maps := c.client(1)
-	until(t, "all replicas", func() bool { return full(maps.OSDMap()) })
+	testkit.Await(t, "all replicas", func() bool { return full(maps.OSDMap()) })
 	write(t, o, "o", []byte("x"))
 	d := c.osds[0]
 	lines := func() (n int) {
@@ -238,7 +228,7 @@ func TestALineThatBreaksAtOnceIsDialedAgain(t *testing.T) {
 		}
 		return n
 	}
-	until(t, "both lines", func() bool { return lines() == 2 })
+	testkit.Await(t, "both lines", func() bool { return lines() == 2 })
 	d.mu.Lock()
 	dead := map[wire.OSDID]*msgr.Conn{}
 	for id, p := range d.peers {
@@ -248,7 +238,7 @@ func TestALineThatBreaksAtOnceIsDialedAgain(t *testing.T) {
 	for _, c := range dead {
 		c.Close()
 	}
-	until(t, "lines of their own", func() bool { // their end has been told
+	testkit.Await(t, "lines of their own", func() bool { // their end has been told
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		for id, p := range d.peers {
@@ -266,7 +256,7 @@ func TestALineThatBreaksAtOnceIsDialedAgain(t *testing.T) {
 		p.conn = dead[id] // as dial does when it gets the lock behind Closed
 	}
 	d.mu.Unlock()
-	until(t, "lines that live", func() bool {
+	testkit.Await(t, "lines that live", func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		for id, p := range d.peers {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/witness"
 )
 
@@ -116,7 +117,7 @@ func (t *trial) readLosses() {
 
 func (t *trial) judge() {
 	t.must(t.within(func() error { return t.files.Judge(t.other, t.fate) }))
-	site.AwaitFor(t.test, 2*time.Minute, time.Second, func() error {
+	testkit.Await(t.test, "the events of the absence", func() error {
 		events, err := t.Cluster.Admin.Run("capstan events --json --kind client")
 		return errors.Join(err, t.fate.CheckEvents(events))
 	})

@@ -15,9 +15,8 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
-
-const callTimeout = time.Minute
 
 // Tab is the browser's tab.
 type Tab struct {
@@ -98,7 +97,7 @@ func (b *Tab) Call(method string, params Params) json.RawMessage {
 	command, err := json.Marshal(message{ID: b.lastID, SessionID: b.session, Method: method, Params: encoded})
 	b.must(err)
 	_, err = b.to.Write(append(command, 0))
-	b.must(errors.Join(err, b.from.SetReadDeadline(time.Now().Add(callTimeout))))
+	b.must(errors.Join(err, b.from.SetReadDeadline(time.Now().Add(testkit.TimeLeft(b.t)))))
 	for {
 		text, err := b.replies.ReadBytes(0)
 		if errors.Is(err, os.ErrDeadlineExceeded) {

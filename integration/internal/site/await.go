@@ -5,29 +5,18 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
-// Patience bounds this package's waits. It is meant to end a hang, not to judge a busy machine.
+// Patience bounds a campaign's calls. It is meant to end a hang, not to judge a busy machine.
 const Patience = 10 * time.Minute
 
-// AwaitFor repeats check until it returns nil, and fails the test after limit.
-func AwaitFor(t *testing.T, limit, every time.Duration, check func() error) {
+// AwaitSuccess repeats a shell command on a host until it succeeds.
+func AwaitSuccess(t *testing.T, on *harness.Node, command string) {
 	t.Helper()
-	for end := time.Now().Add(limit); ; time.Sleep(every) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("after %v: %v", limit, err)
-		}
-	}
-}
-
-// Await is AwaitFor with the limit Patience.
-func Await(t *testing.T, every time.Duration, check func() error) {
-	t.Helper()
-	AwaitFor(t, Patience, every, check)
+	testkit.Await(t, command, func() error { return Shell(on, command) })
 }
 
 // Number reads a positive number from the environment.

@@ -87,7 +87,7 @@ func (c *Cluster) AddServer(o Options) {
 	s.Must(fmt.Sprintf("echo '%s' >>$CAPSTAN_CONF && sync -f $CAPSTAN_CONF", o.Settings))
 	s.Start()
 	if len(c.Servers) == 1 && o.Founding != "" {
-		Await(c.t, 200*time.Millisecond, func() error { return Shell(s.Node, o.Founding) })
+		AwaitSuccess(c.t, s.Node, o.Founding)
 	}
 }
 

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // disk is an ext4 file system on a loop device, with all files of a server.
@@ -41,7 +41,7 @@ func (d *disk) losePower() {
 	dir, err := os.Open(d.dir)
 	must(d.t, errors.Join(err, os.WriteFile(unsynced, []byte("data"), 0o644)))
 	must(d.t, errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), iocShutdown, noLogFlush), dir.Close()))
-	Await(d.t, 20*time.Millisecond, func() error { return unix.Unmount(d.dir, 0) })
+	testkit.Await(d.t, "the unmount of a disk", func() error { return unix.Unmount(d.dir, 0) })
 	d.mount()
 	if data, _ := os.ReadFile(unsynced); len(data) > 0 { // mostly there is no such file
 		d.t.Fatal("the power loss kept an unsynced write")

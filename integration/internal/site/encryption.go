@@ -69,7 +69,7 @@ func (c *Cluster) finish(command string) {
 	admin := Host{c.Admin, c.t}
 	admin.send(admin.PIDs(command), syscall.SIGKILL)
 	admin.AwaitEnd(command)
-	Await(c.t, time.Second, func() error { return Shell(c.Admin, command) })
+	AwaitSuccess(c.t, c.Admin, command)
 }
 
 // Rotation cuts the power while an encrypted cluster gets a new secret. Its repair finishes the
@@ -109,7 +109,7 @@ var Conversion = Fault{"conversion", func(c Injector) (string, func()) {
 	}
 	cl.AwaitHealthy()
 	cl.Admin.Must(convert + " &")
-	Await(cl.t, 20*time.Millisecond, func() error { return Shell(cl.Admin, "grep rebuilding log") })
+	AwaitSuccess(cl.t, cl.Admin, "grep rebuilding log")
 	victim, powerOn := c.powerOffSoon(1500 * time.Millisecond)
 	return victim, func() {
 		powerOn()

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // Parts of the command lines of a host's processes.
@@ -49,7 +49,7 @@ func (h Host) PIDs(process string) (pids []int) {
 // Signal waits for a process that matches, since a supervisor may be about to restart it.
 func (h Host) Signal(process string, sig syscall.Signal) (pids []int) {
 	h.t.Helper()
-	Await(h.t, 50*time.Millisecond, func() error {
+	testkit.Await(h.t, "a process to signal", func() error {
 		pids = h.PIDs(process)
 		if pids == nil {
 			return fmt.Errorf("%s has no process %q", h.Name, process)
@@ -77,7 +77,7 @@ func (h Host) Pause(process string) (resume func()) {
 // AwaitEnd waits until no process matches.
 func (h Host) AwaitEnd(process string) {
 	h.t.Helper()
-	Await(h.t, 20*time.Millisecond, func() error {
+	testkit.Await(h.t, "the end of a process", func() error {
 		if pids := h.PIDs(process); pids != nil {
 			return fmt.Errorf("%s still runs %v", h.Name, pids)
 		}
@@ -119,15 +119,12 @@ func (c *Client) Mountpoint() string { return filepath.Join(c.Dir, "mnt") }
 // Mount starts the mount process, and waits for the mount.
 func (c *Client) Mount() {
 	c.Must(c.program + " mount --foreground $PWD/mnt " + c.flags + " &")
-	Await(c.t, 50*time.Millisecond, func() error {
-		_, err := c.Run("grep -q \" $PWD/mnt \" /proc/self/mounts")
-		return err
-	})
+	AwaitSuccess(c.t, c.Node, "grep -q \" $PWD/mnt \" /proc/self/mounts")
 }
 
 // Unmount waits until the mount is no longer busy, and until its processes have ended.
 func (c *Client) Unmount() {
-	Await(c.t, 50*time.Millisecond, func() error { return Shell(c.Node, "capstan umount $PWD/mnt") })
+	AwaitSuccess(c.t, c.Node, "capstan umount $PWD/mnt")
 	c.AwaitEnd(AnyProcess)
 }
 

@@ -6,19 +6,19 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // AwaitStatus polls `capstan status` until ok accepts it.
 func (c *Cluster) AwaitStatus(what string, ok func(health.Status) bool) (s health.Status) {
 	c.t.Helper()
-	Await(c.t, 300*time.Millisecond, func() error {
+	testkit.Await(c.t, what, func() error {
 		out, err := c.Admin.Run("capstan status --json 2>status.log")
 		s = health.Status{}
 		if json.Unmarshal([]byte(out), &s) != nil || !ok(s) {
-			return fmt.Errorf("waiting for %s (%v):\n%s", what, err, out)
+			return fmt.Errorf("status (%v):\n%s", err, out)
 		}
 		return nil
 	})

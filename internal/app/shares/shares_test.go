@@ -29,7 +29,7 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func TestEachProblemIsFoundAndEnds(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("it changes /volumes and /.s3 through a mount")
+		t.Skip("needs root to change /volumes and /.s3 through a mount")
 	}
 	env, root := clustertest.Admin(t), clustertest.Root(t)
 	must := func(errs ...error) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 	"github.com/capstan-fs/capstan/wire"
@@ -89,7 +90,7 @@ func TestCloneAfterACrashDiscardsTheEarlierAttempt(t *testing.T) {
 
 	clustertest.Expect(t, s.path(name), files{"file": "whole"})
 	s.expectEntries(s.name, name)
-	clustertest.Await(t, "the attempt is deleted", func() bool { return len(s.entries(".removed.clone.")) == 0 })
+	testkit.Await(t, "the attempt is deleted", func() bool { return len(s.entries(".removed.clone.")) == 0 })
 }
 
 func (s site) tidy() {

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 	"github.com/capstan-fs/capstan/wire"
@@ -99,7 +100,7 @@ func (s site) remove(name string) string {
 
 func (s site) awaitGone(path string) {
 	s.Helper()
-	clustertest.Await(s, path+" is deleted", func() bool {
+	testkit.Await(s, path+" is deleted", func() bool {
 		_, err := os.Lstat(path)
 		return errors.Is(err, fs.ErrNotExist)
 	})
@@ -109,7 +110,7 @@ func (s site) awaitGone(path string) {
 func (s site) awaitUsage(name string, bytes, inodes uint64) {
 	s.Helper()
 	clustertest.Remount(s)
-	clustertest.Await(s, "the usage of "+name+" is counted", func() bool {
+	testkit.Await(s, "the usage of "+name+" is counted", func() bool {
 		info, err := s.Get(s.Context(), name)
 		treetest.Must(s, err)
 		return info.Used == bytes && info.Files == inodes

@@ -25,7 +25,7 @@ func TestWritesArriveAndErrorsAreReported(t *testing.T) {
 	check(t, os.WriteFile(path, make([]byte, block*blocks), 0o600))
 	f, err := Open(path)
 	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, unix.EINVAL) {
-		t.Skip(err)
+		t.Skip("needs direct, asynchronous writes in the temporary directory:", err)
 	}
 	check(t, err)
 	page, err := unix.Mmap(-1, 0, block, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)

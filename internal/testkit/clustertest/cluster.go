@@ -73,16 +73,6 @@ func Env(t testing.TB, c *conf.Config) *connect.Env {
 	return env
 }
 
-// Await returns when done reports true. what completes "gave up waiting until".
-func Await(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting until %s", what)
-		}
-	}
-}
-
 func (c *cluster) start() (err error) {
 	if c.dir, err = os.MkdirTemp("", "clustertest"); err != nil {
 		return err

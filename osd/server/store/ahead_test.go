@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,14 +29,13 @@ func warmBytes(s *Store) int64 {
 // restUntil lets the store rest until ok.
 func restUntil(t *testing.T, s *Store, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never %s: %d KiB are ready", what, warmBytes(s)>>10)
+	testkit.Await(t, what, func() error {
+		if ok() {
+			return nil
 		}
-		if err := s.Checkpoint(); err != nil {
-			t.Fatal(err)
-		}
-	}
+		noError(t, s.Checkpoint())
+		return fmt.Errorf("%d KiB are ready", warmBytes(s)>>10)
+	})
 }
 
 // A store at rest makes a sixteenth of its disk ready and no more, which counts as free; large writes go there, and a
@@ -130,7 +130,7 @@ func TestWhoWritesMeanwhileIsNotOverwritten(t *testing.T) {
 	late := make(chan error, 1)
 	select {
 	case <-began:
-	case <-time.After(time.Minute):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatal("no zeros are written")
 	}
 	const objects = 15 // the last one has no room beside the zeros
@@ -144,24 +144,18 @@ func TestWhoWritesMeanwhileIsNotOverwritten(t *testing.T) {
 		}
 		go func() { late <- storetest.Do(s, tx) }()
 	}
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	testkit.Await(t, "the last write waits or ends", func() bool {
 		s.mu.Lock()
-		waits := s.ckptWant
-		s.mu.Unlock()
-		if waits || len(late) > 0 {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatal("the last write neither waits nor ends")
-		}
-	}
+		defer s.mu.Unlock()
+		return s.ckptWant || len(late) > 0
+	})
 	written()
 	select {
 	case err := <-late:
 		if err != nil {
 			t.Errorf("who had to wait for the zeros: %v", err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(testkit.TimeLeft(t)):
 		t.Fatal("the last write waits for ever")
 	}
 	if err := s.Checkpoint(); err != nil { // the zeros are written by then

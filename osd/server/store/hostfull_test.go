@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -60,26 +61,19 @@ func TestAFullHostIsWaitedFor(t *testing.T) {
 		f.Close()
 	}
 	fill()
-	for end := time.Now().Add(time.Minute); ; { // the last look may be from before
+	testkit.Await(t, "a full store", func() bool { // the last look may be from before
 		total, used := s.Space()
-		if used >= total/100*98 {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatalf("%d of %d bytes on a full host", used, total)
-		}
-		time.Sleep(hostEvery / 10)
-	}
+		return used >= total/100*98
+	})
 	stuck := func(name string) chan error {
 		late, was := make(chan error, 1), s.Counters().HostFull
 		go func() { late <- <-write(name) }()
-		for s.Counters().HostFull == was {
-			select {
-			case err := <-late:
-				t.Fatalf("%s: written where there is no room: %v", name, err)
-			case <-time.After(10 * time.Millisecond):
+		testkit.Await(t, name+" finds no room", func() bool {
+			if len(late) > 0 {
+				t.Fatalf("%s: written where there is no room: %v", name, <-late)
 			}
-		}
+			return s.Counters().HostFull != was
+		})
 		return late
 	}
 	late := stuck("late")

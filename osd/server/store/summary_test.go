@@ -9,11 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 )
@@ -129,9 +129,7 @@ func TestDamageIsFoundAfterOpen(t *testing.T) {
 				t.Error("fsck finds nothing")
 			}
 			s := mustOpen(t, dir, asLarge())
-			for end := time.Now().Add(time.Minute); !s.Failed() && time.Now().Before(end); {
-				time.Sleep(time.Millisecond)
-			}
+			testkit.Await(t, "the failure of the store", s.Failed)
 			if err := s.Close(); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("the store ended with %v", err)
 			}

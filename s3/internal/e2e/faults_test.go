@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -81,11 +82,8 @@ func TestAcknowledgedUploadsSurviveCrashes(t *testing.T) {
 		})
 	}
 	await := func(more int64) {
-		for goal, deadline := acknowledged.Load()+more, time.Now().Add(2*time.Minute); acknowledged.Load() < goal; time.Sleep(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatal("the uploads have stopped")
-			}
-		}
+		goal := acknowledged.Load() + more
+		testkit.Await(t, "more uploads", func() bool { return acknowledged.Load() >= goal })
 	}
 	await(1)
 	_, err := cluster.Dev("kill", "osd.1")

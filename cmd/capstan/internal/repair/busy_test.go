@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
@@ -25,17 +23,17 @@ type stalledStore struct {
 	walk.Objects
 	object wire.ObjectID
 	stall  func()
-	polls  atomic.Int64 // reads of the journal's header
+	polled chan struct{} // reads of the journal's header
 }
 
 const journalHead = "journal.0.head"
 
 // awaitPoll returns when the check has read the journal to its present end.
 func (s *stalledStore) awaitPoll(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for before := s.polls.Load(); s.polls.Load() < before+2; time.Sleep(time.Millisecond) {
-		if ctx.Err() != nil {
+	for range 2 {
+		select {
+		case <-s.polled:
+		case <-ctx.Done():
 			return errors.New("the check does not follow the journal")
 		}
 	}
@@ -47,7 +45,10 @@ func (s *stalledStore) Do(ctx context.Context, obj wire.ObjectID, ops []wire.Obj
 		s.stall()
 	}
 	if obj.Name == journalHead {
-		s.polls.Add(1)
+		select {
+		case s.polled <- struct{}{}:
+		default:
+		}
 	}
 	return s.Objects.Do(ctx, obj, ops)
 }
@@ -111,7 +112,7 @@ func (pt *fixture) checkStalled(path string, stall func(*stalledStore) error) *w
 	pt.Helper()
 	p := pt.p
 	p.Live = true
-	store := &stalledStore{Objects: pt.s, object: pt.dirObject(pt.ino["sub"])}
+	store := &stalledStore{polled: make(chan struct{}), Objects: pt.s, object: pt.dirObject(pt.ino["sub"])}
 	store.stall = sync.OnceFunc(func() {
 		if err := stall(store); err != nil {
 			pt.Error(err)

@@ -5,13 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/internal/app/cluster/daemon"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -27,11 +27,12 @@ func (pt *fixture) runMDS(name string, want clustermap.RankState) {
 			pt.Error(err)
 		}
 	})
-	for end := time.Now().Add(time.Minute); pt.s.mon.FSMap().Ranks[0].State != want; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			pt.Fatalf("rank 0 is %v, want %v", pt.s.mon.FSMap().Ranks[0].State, want)
+	testkit.Await(pt, fmt.Sprint("rank 0 is ", want), func() error {
+		if state := pt.s.mon.FSMap().Ranks[0].State; state != want {
+			return fmt.Errorf("it is %v", state)
 		}
-	}
+		return nil
+	})
 }
 
 func TestRepairMakesADamagedRankStartable(t *testing.T) {

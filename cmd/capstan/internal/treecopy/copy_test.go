@@ -95,7 +95,7 @@ func TestEverythingIsKept(t *testing.T) {
 
 func TestAnotherUserThanRootCanCopy(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("the other tests show that")
+		t.Skip("needs root to become another user; without root, the other tests show the same")
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.run", "TestEverythingIsKept|TestLaterChanges|TestUnreadable")
 	cmd.Dir, cmd.Env = "/", append(os.Environ(), "TMPDIR=/tmp")

@@ -13,11 +13,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"maps"
+
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
-	"maps"
 )
 
 // touch makes files that hold their names.
@@ -169,7 +170,7 @@ func TestAHardLinkCarriesNoChangeOutOfTheDestination(t *testing.T) {
 
 func TestRootFollowsNoLinkOfAUserInItsArguments(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("it needs root")
+		t.Skip("needs root to give a symlink to another user")
 	}
 	src, dst := trees(t)
 	top := filepath.Dir(src)

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -55,13 +55,14 @@ func TestSecretKeepsAValidAdminKey(t *testing.T) {
 
 	ca, err := admin.ReplaceCA(ctx)
 	check(err)
-	for saved := ""; saved != ca.Next; time.Sleep(10 * time.Millisecond) {
+	testkit.Await(t, "a saved key of the new CA", func() bool {
 		file, err := conf.Load(local.Path)
 		check(err)
 		local.AuthDaemonKey = file.AuthDaemonKey
-		saved, err = auth.Fingerprint(file.AuthDaemonKey)
+		saved, err := auth.Fingerprint(file.AuthDaemonKey)
 		check(err)
-	}
+		return saved == ca.Next
+	})
 	maintain(1, "admin.kubernetes")
 	if ring := monitor.State().Keys; ring.Pending(ring.Keys[1].Identity.Key) {
 		t.Error("the replacement still waits for the Secret's key")

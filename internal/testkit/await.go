@@ -1,0 +1,55 @@
+// Package testkit has the one way in which tests wait. A wait has no limit but the test's deadline,
+// so a busy machine makes a test slower and does not change its result.
+//
+// A test in virtual time uses synctest.Wait instead. The packages below this one hold the other
+// helpers that tests share.
+package testkit
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+// Check reports whether a wait is over: with true, or with nil. An error says what is missing.
+type Check interface {
+	func() bool | func() error
+}
+
+// The bounds of the pause between two checks.
+const (
+	minPause = time.Millisecond
+	maxPause = 250 * time.Millisecond
+)
+
+var errNotYet = errors.New("the condition is still false")
+
+// Await repeats check until it succeeds. At the test's deadline it ends the test, and prints what
+// and the last error. Only the test's own goroutine may call it.
+func Await[C Check](t testing.TB, what string, check C) {
+	t.Helper()
+	began := time.Now()
+	for {
+		asked := time.Now()
+		err := run(check)
+		if err == nil {
+			return
+		}
+		waited := time.Since(began)
+		if TimeLeft(t) <= 0 {
+			supervisor.GiveUp(t, "waited %v for %q: %v", waited.Round(time.Second), what, err)
+		}
+		// A pause adds little to the wait so far, and keeps a costly check from taking a whole core.
+		time.Sleep(min(max(minPause, waited/20, 2*time.Since(asked)), maxPause))
+	}
+}
+
+func run[C Check](check C) error {
+	if explain, ok := any(check).(func() error); ok {
+		return explain()
+	}
+	if holds := any(check).(func() bool); !holds() {
+		return errNotYet
+	}
+	return nil
+}
