@@ -18,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 func asyncOps(t *testing.T, c *harness.Cluster, mnt string) int {
@@ -99,42 +100,6 @@ func changeBoth(r *rand.Rand, n int, dir, local string) error {
 	return nil
 }
 
-// describeAll has a line for each inode below root, with or without its times.
-func describeAll(t *testing.T, root string, times bool) map[string]string {
-	t.Helper()
-	all := map[string]string{}
-	must(t, filepath.WalkDir(root, func(p string, e fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		st := lstatOf(t, p)
-		line := fmt.Sprintf("%o %d:%d links %d", st.Mode, st.Uid, st.Gid, st.Nlink)
-		if times {
-			line += fmt.Sprint(" ", st.Ino, st.Size, st.Mtim, st.Ctim)
-		}
-		for id := 0; e.Type().IsRegular() && id < 3; id++ {
-			value := make([]byte, 8)
-			n, err := unix.Getxattr(p, fmt.Sprint("user.", id), value)
-			line += fmt.Sprintf(" %q %v", value[:max(n, 0)], err)
-		}
-		for _, name := range []string{accessACL, defaultACL} {
-			value := make([]byte, 64)
-			n, err := unix.Lgetxattr(p, name, value)
-			line += fmt.Sprintf(" %x %v", value[:max(n, 0)], err)
-		}
-		if st.Mtim.Sec < 0o10000 { // it was set, and nothing has moved it since
-			line += fmt.Sprint(" ", st.Mtim)
-		}
-		if e.Type().IsRegular() && !times { // reading sets the access time
-			data, err := os.ReadFile(p)
-			line += fmt.Sprintf(" %q %v", data, err)
-		}
-		all[p[len(root):]] = line
-		return nil
-	}))
-	return all
-}
-
 func TestAsyncOperationsAgreeWithLocalOnes(t *testing.T) {
 	c := harness.Up(t)
 	a, b, local := c.Mount(), c.Mount(), t.TempDir()
@@ -142,13 +107,12 @@ func TestAsyncOperationsAgreeWithLocalOnes(t *testing.T) {
 		name := fmt.Sprint(seed)
 		dir, oracle := mkdir(t, filepath.Join(a, name)), mkdir(t, filepath.Join(local, name))
 		must(t, changeBoth(rand.New(rand.NewPCG(seed, 0)), 200, dir, oracle))
-		var own map[string]string
 		if seed%2 == 0 { // else the other mount looks while requests are still queued
-			own = describeAll(t, dir, true)
-			sameTree(t, describeAll(t, filepath.Join(b, name), true), own)
+			own := treetest.Read(t, dir, delegatedAttrs|treetest.Identity)
+			treetest.Equal(t, treetest.Read(t, filepath.Join(b, name), delegatedAttrs|treetest.Identity), own)
 		}
-		sameTree(t, describeAll(t, filepath.Join(b, name), false), describeAll(t, oracle, false))
-		sameTree(t, describeAll(t, dir, false), describeAll(t, oracle, false))
+		treetest.Equal(t, readPortable(t, filepath.Join(b, name)), readPortable(t, oracle))
+		treetest.Equal(t, readPortable(t, dir), readPortable(t, oracle))
 	}
 	if n := asyncOps(t, c, a); n < 1000 {
 		t.Errorf("only %d operations were asynchronous", n)
@@ -199,7 +163,7 @@ func TestAsyncOperationsSurviveFailover(t *testing.T) {
 	time.Sleep(100 * time.Millisecond) // more of them pile up; the result does not depend on it
 	c.Kill(holder)
 	must(t, <-done)
-	sameTree(t, describeAll(t, filepath.Join(b, "d"), false), describeAll(t, local, false))
+	treetest.Equal(t, readPortable(t, filepath.Join(b, "d")), readPortable(t, local))
 	if asyncOps(t, c, a) == 0 {
 		t.Error("no operation was asynchronous")
 	}
@@ -257,4 +221,16 @@ func TestAsyncOperationsWithAVolumeKey(t *testing.T) {
 	if asyncOps(t, c, a) == 0 {
 		t.Error("no operation was asynchronous")
 	}
+}
+
+const delegatedAttrs = treetest.Owner | treetest.LinkCount | treetest.DirLinkCount | treetest.Xattrs | treetest.Mtime
+
+// readPortable keeps only the times that were set, and that nothing has moved since.
+func readPortable(t *testing.T, root string) treetest.Tree {
+	t.Helper()
+	return treetest.Read(t, root, delegatedAttrs|treetest.Contents).Edited(func(e *treetest.Entry) {
+		if e.Mtime.Sec >= 0o10000 {
+			e.Mtime = unix.Timespec{}
+		}
+	})
 }

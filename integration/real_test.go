@@ -1,10 +1,7 @@
 package integration
 
 import (
-	"crypto/sha256"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 // goroot is where Go's sources are. runtime.GOROOT does not know it in a test that was built with -trimpath.
@@ -46,64 +44,6 @@ func need(t testing.TB, tool string) {
 	harness.Need(t, tool)
 }
 
-// tree hashes every file, link and mode below dir.
-func tree(t testing.TB, dir string) map[string]string {
-	t.Helper()
-	m := map[string]string{}
-	err := filepath.WalkDir(dir, func(p string, e fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		rel, _ := filepath.Rel(dir, p)
-		fi, err := e.Info()
-		if err != nil {
-			return err
-		}
-		switch {
-		case fi.Mode().IsRegular():
-			f, err := os.Open(p)
-			if err != nil {
-				return err
-			}
-			defer f.Close()
-			h := sha256.New()
-			if _, err := io.Copy(h, f); err != nil {
-				return err
-			}
-			m[rel] = fmt.Sprintf("%v %x", fi.Mode(), h.Sum(nil))
-		case fi.Mode()&fs.ModeSymlink != 0:
-			to, err := os.Readlink(p)
-			if err != nil {
-				return err
-			}
-			m[rel] = "-> " + to
-		default:
-			m[rel] = fi.Mode().String()
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return m
-}
-
-func sameTree(t testing.TB, got, want map[string]string) {
-	t.Helper()
-	n := 0
-	for p, w := range want {
-		if got[p] != w {
-			t.Errorf("%s: %q, want %q", p, got[p], w)
-			if n++; n > 10 {
-				t.FailNow()
-			}
-		}
-	}
-	if len(got) != len(want) {
-		t.Errorf("%d entries, want %d", len(got), len(want))
-	}
-}
-
 // A large part of GOROOT/src goes in, comes back byte for byte through a fresh mount, and a
 // real package is built and tested inside.
 func TestSourceTree(t *testing.T) {
@@ -120,22 +60,15 @@ func TestSourceTree(t *testing.T) {
 		sh(t, src, `cp -a --parents "$1" "$2"`, p, dst)
 	}
 	took := time.Since(start)
-	want := map[string]string{}
-	for _, p := range parts {
-		for k, v := range tree(t, filepath.Join(src, p)) {
-			want[filepath.Join(p, k)] = v
-		}
-	}
 	c.Unmount(m)
 	m = c.Mount()
-	got := map[string]string{}
+	entries := 0
 	for _, p := range parts {
-		for k, v := range tree(t, filepath.Join(m, "src", p)) {
-			got[filepath.Join(p, k)] = v
-		}
+		want := treetest.Read(t, filepath.Join(src, p), treetest.Contents)
+		treetest.Equal(t, treetest.Read(t, filepath.Join(m, "src", p), treetest.Contents), want)
+		entries += len(want)
 	}
-	sameTree(t, got, want)
-	t.Logf("%d entries copied in %v", len(want), took.Round(time.Millisecond))
+	t.Logf("%d entries copied in %v", entries, took.Round(time.Millisecond))
 
 	mod := mkdir(t, filepath.Join(m, "mod"))
 	// An empty build cache means compiling the standard library: the long set does that on the mount.
@@ -239,7 +172,7 @@ getfattr --only-values -n user.colour a; stat -c %.9Y a; test $(stat -c %b spars
 	// And out again.
 	back := t.TempDir()
 	sh(t, back, `rsync -aHAXS "$1"/rs/s . ; tar -C "$1"/in --xattrs --sparse -cf t.tar s`, m)
-	sameTree(t, tree(t, filepath.Join(back, "s")), tree(t, filepath.Join(local, "s")))
+	treetest.Equal(t, treetest.Read(t, filepath.Join(back, "s"), treetest.Contents), treetest.Read(t, filepath.Join(local, "s"), treetest.Contents))
 }
 
 // cut drops the size column of directories.

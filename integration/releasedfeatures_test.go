@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,7 +25,7 @@ type storedFeatures struct {
 	c       *harness.Cluster
 	release string // the binary that writes them
 
-	listings map[string]string // by directory, relative to the root
+	listings map[string]treetest.Tree // by directory, relative to the root
 	rates    []wire.RateLimit
 }
 
@@ -43,7 +44,7 @@ func newStoredFeatures(t *testing.T, c *harness.Cluster, release string) *stored
 	need(t, "setfacl")
 	c.Must("config", "set", "ec_after", "1ms")
 	c.Must("pool", "set", "data", "ec", "2+1")
-	return &storedFeatures{t: t, c: c, release: release, listings: map[string]string{}}
+	return &storedFeatures{t: t, c: c, release: release, listings: map[string]treetest.Tree{}}
 }
 
 // write runs with the release.
@@ -67,7 +68,7 @@ func (s *storedFeatures) writeSnapshots(mnt string) {
 	c.Must("mirror", source, mnt+"/mirror")
 	sh(t, source, "echo not mirrored yet >>new/g")
 	sh(t, mnt+"/clone", "echo no longer shared >>d/e/mid")
-	s.listings = map[string]string{
+	s.listings = map[string]treetest.Tree{
 		"source/.snap/first":  first,
 		"source/.snap/second": second,
 		"source":              fullListing(t, source),

@@ -3,7 +3,6 @@ package integration
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,9 +16,9 @@ import (
 
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/sampletree"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 // Each release writes a volume with two ranks and is killed with unflushed journals. This build
@@ -208,35 +207,39 @@ func (v *releasedVolume) fsck() (report walk.Report) {
 	return report
 }
 
-func (v *releasedVolume) matchLocal(when string) map[string]differ.File {
-	v.t.Helper()
-	want, err := differ.Snapshot(v.local)
-	must(v.t, err)
-	return v.match(when, want, func(got, want differ.File) bool { return got.Portable == want.Portable })
-}
+// portableAspects is what the same calls produce on every file system.
+const portableAspects = treetest.Owner | treetest.HardLinks | treetest.LinkCount | treetest.DirLinkCount |
+	treetest.SparseContents | treetest.AllXattrs
 
-func (v *releasedVolume) matchExactly(when string, want map[string]differ.File) {
+// read records all that programs can learn about the volume's files.
+func (v *releasedVolume) read(when string) treetest.Tree {
 	v.t.Helper()
-	v.match(when, want, func(got, want differ.File) bool {
-		want.Allocated = got.Allocated // 0.1.0 only estimates it
-		return got == want && got.Allocated >= got.DataBytes
+	tree := treetest.Read(v.t, v.root, portableAspects|treetest.Atime|treetest.Mtime|treetest.Identity|treetest.Space)
+	v.t.Logf("%s: comparing %d names", when, len(tree))
+	return tree.Edited(func(e *treetest.Entry) {
+		if e.Mode&unix.S_IFMT == unix.S_IFDIR {
+			e.Size = 0
+		}
 	})
 }
 
-func (v *releasedVolume) match(when string, want map[string]differ.File, same func(got, want differ.File) bool) map[string]differ.File {
+func (v *releasedVolume) matchLocal(when string) treetest.Tree {
 	v.t.Helper()
-	got, err := differ.Snapshot(v.root)
-	must(v.t, err)
-	all, reported := maps.Clone(want), 0
-	maps.Copy(all, got)
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if !same(got[name], want[name]) {
-			v.t.Errorf("%s: %q\n got %+v\nwant %+v", when, name, got[name], want[name])
-			if reported++; reported == 10 {
-				v.t.FailNow()
-			}
-		}
-	}
-	v.t.Logf("%s: compared %d names", when, len(all))
+	want := treetest.Read(v.t, v.local, portableAspects)
+	got := v.read(when)
+	treetest.Equal(v.t, got.Edited(func(e *treetest.Entry) {
+		e.Ino = 0
+		e.Allocated = 0
+		e.Atime = unix.Timespec{}
+		e.Mtime = unix.Timespec{}
+		e.Ctime = unix.Timespec{}
+	}), want)
 	return got
+}
+
+// matchExactly only asks of the allocated space that it covers the data, since 0.1.0 estimates it.
+func (v *releasedVolume) matchExactly(when string, want treetest.Tree) {
+	v.t.Helper()
+	got := v.read(when).Edited(func(e *treetest.Entry) { e.Allocated = min(e.Allocated, e.DataBytes) })
+	treetest.Equal(v.t, got, want.Edited(func(e *treetest.Entry) { e.Allocated = e.DataBytes }))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 func TestSnapshotsActLikeAReadOnlyMount(t *testing.T) {
@@ -128,7 +129,8 @@ func TestTheBackupGuide(t *testing.T) {
 		return "export RESTIC_PASSWORD=x BORG_PASSPHRASE=x RESTIC_CACHE_DIR=$PWD/cache BORG_BASE_DIR=$PWD\n" + paths.Replace(commands)
 	}
 	sh(t, store, "export RESTIC_PASSWORD=x BORG_BASE_DIR=$PWD; restic -q -r restic init --no-cache; borg init -e none borg")
-	var want, said string
+	var want treetest.Tree
+	var said string
 	for _, night := range []string{"monday", "tuesday"} {
 		sh(t, m+"/home", "echo $1 >night", night)
 		want = fullListing(t, takeSnapshot(t, m+"/home", night))

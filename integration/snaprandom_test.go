@@ -2,7 +2,6 @@ package integration
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -56,8 +56,14 @@ type randomTree struct {
 
 type expectedSnapshot struct {
 	path    string // below a mount's top
-	entries map[string]string
+	entries treetest.Tree
 }
+
+// What must be equal between a mount and ext4, and between a snapshot and its copy.
+const (
+	asOnExt4 = treetest.Owner | treetest.HardLinks | treetest.Contents | treetest.Xattrs
+	asCopied = asOnExt4 | treetest.Mtime
+)
 
 func (r *randomTree) mount() string { return r.mounts[r.rng.IntN(2)] }
 
@@ -75,12 +81,12 @@ func (r *randomTree) run() {
 		for range 5 + r.rng.IntN(60) {
 			r.change()
 		}
-		s := expectedSnapshot{fmt.Sprint("/in/.snap/", round), describeTree(t, r.local+"/in", false)}
+		s := expectedSnapshot{fmt.Sprint("/in/.snap/", round), treetest.Read(t, r.local+"/in", asOnExt4)}
 		must(t, os.Mkdir(r.mount()+s.path, 0o755))
 		r.taken = append(r.taken, s)
 		t.Logf("mirror %s", s.path)
 		r.c.Must("mirror", r.mounts[0]+"/in", mirror)
-		r.same(describeTree(t, mirror, true), describeTree(t, r.mount()+s.path, true))
+		treetest.Equal(r.t, treetest.Read(t, mirror, asCopied), treetest.Read(t, r.mount()+s.path, asCopied))
 		r.useOldSnapshot(round)
 	}
 	if r.coded {
@@ -90,28 +96,15 @@ func (r *randomTree) run() {
 	for _, s := range r.taken {
 		r.check(fresh, s)
 	}
-	r.same(describeTree(t, fresh, false), describeTree(t, r.local, false))
+	treetest.Equal(r.t, treetest.Read(t, fresh, asOnExt4), treetest.Read(t, r.local, asOnExt4))
 	r.c.Must("fsck")
 	sh(t, filepath.Dir(fresh), "rmdir top/in/.snap/* mirror/.snap/*; rm -r top mirror")
 	awaitNoSnapshots(t, r.c)
 }
 
-func (r *randomTree) same(got, want map[string]string) {
-	r.t.Helper()
-	for name := range got {
-		if _, wanted := want[name]; !wanted {
-			r.t.Errorf("%s should not exist", name)
-		}
-	}
-	sameTree(r.t, got, want)
-	if r.t.Failed() {
-		r.t.FailNow()
-	}
-}
-
 func (r *randomTree) check(mount string, s expectedSnapshot) {
 	r.t.Logf("read %s", s.path)
-	r.same(describeTree(r.t, mount+s.path, false), s.entries)
+	treetest.Equal(r.t, treetest.Read(r.t, mount+s.path, asOnExt4), s.entries)
 }
 
 // useOldSnapshot reads one, and then deletes, restores or clones it.
@@ -126,7 +119,7 @@ func (r *randomTree) useOldSnapshot(round int) {
 	case 1:
 		t.Logf("restore %s", s.path)
 		r.c.Must("snap", "restore", m+s.path)
-		r.same(describeTree(t, r.mount()+"/in", true), describeTree(t, m+s.path, true))
+		treetest.Equal(r.t, treetest.Read(t, r.mount()+"/in", asCopied), treetest.Read(t, m+s.path, asCopied))
 		sh(t, r.local, `rm -r in out; cp -a "$1"/in "$1"/out .`, m) // files with links in both have changed in both
 	case 2:
 		if len(s.entries) > 300 {
@@ -135,7 +128,7 @@ func (r *randomTree) useOldSnapshot(round int) {
 		clone := fmt.Sprint("/in/clone", round)
 		t.Logf("clone %s to %s", s.path, clone)
 		r.c.Must("snap", "clone", m+s.path, m+clone)
-		r.same(describeTree(t, r.mount()+clone, true), describeTree(t, m+s.path, true))
+		treetest.Equal(r.t, treetest.Read(t, r.mount()+clone, asCopied), treetest.Read(t, m+s.path, asCopied))
 		sh(t, r.local, `cp -a "$1" "$2"`, m+s.path, r.local+clone)
 	}
 }
@@ -252,38 +245,4 @@ func (r *randomTree) choose() (what string, call func(top string) error) {
 		}
 		return err
 	}
-}
-
-// describeTree has a line for each entry. It names a hard link by the first path of its file.
-func describeTree(t *testing.T, root string, withTimes bool) map[string]string {
-	t.Helper()
-	entries, first := map[string]string{}, map[uint64]string{}
-	must(t, filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
-		var st unix.Stat_t
-		if err = errors.Join(err, unix.Lstat(path, &st)); err != nil {
-			return err
-		}
-		name, value := "."+strings.TrimPrefix(path, root), make([]byte, 1)
-		if first[st.Ino] == "" {
-			first[st.Ino] = name
-		}
-		var data []byte
-		var target string
-		switch _, err = unix.Lgetxattr(path, "user.a", value); {
-		case err != nil && !errors.Is(err, unix.ENODATA):
-		case e.Type().IsRegular():
-			data, err = os.ReadFile(path)
-		case e.IsDir():
-			err = nil
-		default:
-			target, err = os.Readlink(path)
-		}
-		entries[name] = fmt.Sprintf("%s mode %o owner %d xattr %x size %d data %.4x %s", first[st.Ino], st.Mode, st.Uid, value,
-			len(data), sha256.Sum256(data), target)
-		if withTimes {
-			entries[name] += fmt.Sprint(" mtime ", st.Mtim)
-		}
-		return err
-	}))
-	return entries
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 // snapSample fills a directory with each kind of entry, and syncs nothing.
@@ -30,17 +31,14 @@ const snapChanges = `echo more >>small; dd if=/dev/zero of=big bs=5000 seek=3 co
 	rm fifo odd*; rmdir empty; echo file >empty; setfattr -x user.a small; chmod 600 sparse; mkdir new; seq 9000 >new/g`
 
 // fullListing describes all that a snapshot, a clone or a mirror must keep.
-func fullListing(t *testing.T, dir string) string {
+func fullListing(t *testing.T, dir string) treetest.Tree {
 	t.Helper()
-	return sh(t, dir, `find . -printf '%p %M %U:%G %T@ %l' \( -type d -o -printf ' %s %n' \) -printf '\n' | sort
-		find . -type f -print0 | sort -z | xargs -0r cksum; find . -print0 | sort -z | xargs -0 getfattr -h -d -m '^(user|system)'`)
+	return treetest.Read(t, dir, treetest.Owner|treetest.LinkCount|treetest.Contents|treetest.Xattrs|treetest.Mtime)
 }
 
-func wantListing(t *testing.T, dir, want string) {
+func wantListing(t *testing.T, dir string, want treetest.Tree) {
 	t.Helper()
-	if got := fullListing(t, dir); got != want {
-		t.Fatalf("%s has\n%s\nwant\n%s", dir, got, want)
-	}
+	treetest.Equal(t, fullListing(t, dir), want)
 }
 
 func takeSnapshot(t *testing.T, dir, name string) string {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -60,11 +62,11 @@ func TestSnapDiffRestoreAndClone(t *testing.T) {
 	refuses(t, c, []string{"not in a snapshot"}, "snap", "restore", dir)
 	refuses(t, c, []string{"same directory"}, "snap", "diff", first, takeSnapshot(t, m+"/clone", "s"))
 
-	want := tree(t, second)
+	want := treetest.Read(t, second, treetest.Contents)
 	sh(t, m, "rmdir */.snap/*; rm -r t")
 	testkit.Await(t, "only the clone's origin is left", func() bool { return len(resultOf[[]printed.Snapshot](t, c, "snap", "ls")) == 1 })
 	sh(t, m+"/clone", snapChanges)
-	sameTree(t, tree(t, c.Mount()+"/clone"), want)
+	treetest.Equal(t, treetest.Read(t, c.Mount()+"/clone", treetest.Contents), want)
 	c.Must("fsck")
 	must(t, os.RemoveAll(m+"/clone"))
 	awaitNoSnapshots(t, c)
@@ -182,7 +184,7 @@ func TestLongMirrorResumesAfterCrashes(t *testing.T) {
 	c, backup := snapCluster(t), snapCluster(t)
 	source, target := mkdir(t, c.Mount()+"/t"), backup.Mount()+"/t"
 	sh(t, source, snapSample+"; mkdir many; seq 200000 | split -l 2000 - many/")
-	var previous string
+	var previous treetest.Tree
 	for _, change := range []string{"true", snapChanges, "mv many/a* new; rm many/b*; ln new/aa many/; mv big x; mv small big; mv x small", "rm -r new moved"} {
 		sh(t, source, change)
 		want, crashes := fullListing(t, source), 0
@@ -197,9 +199,9 @@ func TestLongMirrorResumesAfterCrashes(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			crashes++
-			if previous != "" {
-				if got := fullListing(t, resultOf[printed.Round](t, c, "mirror", "--status", source, target).Snapshot); got != previous && got != want {
-					t.Fatalf("after a crash, the target's snapshot is not whole:\n%s", got)
+			if previous != nil {
+				if got := fullListing(t, resultOf[printed.Round](t, c, "mirror", "--status", source, target).Snapshot); !maps.Equal(got, previous) && !maps.Equal(got, want) {
+					t.Fatalf("after a crash, the target's snapshot is not whole:\n%+v", got)
 				}
 			}
 		}

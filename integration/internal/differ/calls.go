@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 // call is a step that a worker is executing.
@@ -48,7 +49,7 @@ var calls = map[string]func(*call) error{
 	"utimes":      func(c *call) error { return unix.UtimesNanoAt(cwd, c.path(), c.Times, unix.AT_SYMLINK_NOFOLLOW) },
 	"setxattr":    func(c *call) error { return unix.Setxattr(c.path(), c.Arg, c.Value, c.Flags) },
 	"removexattr": func(c *call) error { return unix.Removexattr(c.path(), c.Arg) },
-	"xattrs":      func(c *call) (err error) { c.Text, err = readXattrs(c.path()); return err },
+	"xattrs":      func(c *call) (err error) { c.Text, err = treetest.ReadXattrs(c.path(), treetest.AllXattrs); return err },
 
 	"open":         (*call).open,
 	"close":        func(c *call) error { return c.close(c.FD) },
@@ -192,7 +193,7 @@ func (c *call) pread() error {
 }
 
 func (c *call) contents() (err error) {
-	c.Text, _, err = readContents(c.path(), 0)
+	c.Text, _, err = treetest.ReadSparse(c.path(), 0)
 	return err
 }
 

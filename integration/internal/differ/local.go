@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
 
 // localTree keeps every inode of a local execution open, because ext4 would reuse its number.
@@ -28,7 +30,7 @@ func (l *localTree) observe(s Step, r *Result) (err error) {
 	}
 	if r.Stat != nil && r.Stat.Mode&unix.S_IFMT == unix.S_IFREG {
 		if fd, held := l.fds[r.Stat.Ino]; held {
-			_, r.dataBytes, err = readContents(fmt.Sprint("/proc/self/fd/", fd), unix.O_NOATIME)
+			_, r.dataBytes, err = treetest.ReadSparse(fmt.Sprint("/proc/self/fd/", fd), unix.O_NOATIME)
 		}
 	}
 	return err

@@ -63,9 +63,7 @@ func TestNoOperationChangesAnAdoptedDirectory(t *testing.T) {
 	s.expectEntries(s.name + "2")
 	clustertest.Expect(t, s.path(s.name+"2"), files{"sub/file": "data"})
 	s.expectSnapshotNames(dir)
-	if after := treetest.Describe(t, dir); !slices.Equal(before, after) {
-		t.Errorf("it has changed from %q to %q", before, after)
-	}
+	treetest.Equal(t, treetest.Describe(t, dir), before)
 	if keys := s.keys(); len(keys) != 2 || !strings.HasPrefix(keys[0], "test.") || keys[1] != "volume.V2" {
 		t.Errorf("the keys are %q, want the administrator's own and that of the clone", keys)
 	}

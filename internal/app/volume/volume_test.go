@@ -51,9 +51,7 @@ func TestRepeatedCreateChangesNothing(t *testing.T) {
 	if err != nil || info.Size != size || info.MaxFiles != volume.DefaultMaxFiles(size) {
 		t.Errorf("the volume is %+v, %v", info, err)
 	}
-	if after := treetest.Describe(t, dir); !slices.Equal(before, after) {
-		t.Errorf("it has changed from %q to %q", before, after)
-	}
+	treetest.Equal(t, treetest.Describe(t, dir), before)
 }
 
 // A crash between the mkdir and the quota leaves an empty directory.

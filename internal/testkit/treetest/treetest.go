@@ -3,15 +3,11 @@ package treetest
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -76,62 +72,4 @@ func Fill(t testing.TB, root string) {
 		times := []unix.Timespec{{Sec: 1e9 + n, Nsec: 1}, {Sec: 15e8 + n, Nsec: 123456789}}
 		return errors.Join(err, unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW))
 	}))
-}
-
-// Describe returns a line for each name, with all that a copy must keep except access times.
-func Describe(t testing.TB, root string) (lines []string) {
-	t.Helper()
-	firstNames := map[uint64]string{}
-	Must(t, filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
-		var st unix.Stat_t
-		Must(t, err, unix.Lstat(path, &st))
-		name := strings.TrimPrefix(path, root)
-		if _, seen := firstNames[st.Ino]; !seen {
-			firstNames[st.Ino] = name
-		}
-		line := fmt.Sprintf("%q is %q mode %o owner %d:%d device %d mtime %v xattrs %q",
-			name, firstNames[st.Ino], st.Mode, st.Uid, st.Gid, st.Rdev, st.Mtim, xattrs(t, path))
-		switch e.Type() {
-		case fs.ModeSymlink:
-			target, err := os.Readlink(path)
-			Must(t, err)
-			line += " -> " + target
-		case 0:
-			data, err := os.ReadFile(path)
-			Must(t, err)
-			line += fmt.Sprintf(" data %x in %d MiB", sha256.Sum256(data), st.Blocks*512>>20)
-		}
-		lines = append(lines, line)
-		return nil
-	}))
-	return lines
-}
-
-func xattrs(t testing.TB, path string) (all []string) {
-	buffer := make([]byte, 4096)
-	size, err := unix.Llistxattr(path, buffer)
-	Must(t, err)
-	for name := range strings.FieldsFuncSeq(string(buffer[:size]), func(r rune) bool { return r == 0 }) {
-		size, err := unix.Lgetxattr(path, name, buffer)
-		Must(t, err)
-		all = append(all, name+"="+string(buffer[:size]))
-	}
-	slices.Sort(all)
-	return all
-}
-
-// Same fails the test for each name in which the trees differ.
-func Same(t testing.TB, want, got string) {
-	t.Helper()
-	wantLines, gotLines := Describe(t, want), Describe(t, got)
-	for _, line := range wantLines {
-		if !slices.Contains(gotLines, line) {
-			t.Errorf("missing: %.400s", line)
-		}
-	}
-	for _, line := range gotLines {
-		if !slices.Contains(wantLines, line) {
-			t.Errorf("  extra: %.400s", line)
-		}
-	}
 }

@@ -33,9 +33,7 @@ func TestRestoreBringsBackEveryKindOfInodeAndCanBeUndone(t *testing.T) {
 	treetest.Same(t, snapshot, dir)
 
 	mustRestore(t, r.Before)
-	if got := treetest.Describe(t, dir); !slices.Equal(got, disturbed) {
-		t.Errorf("after the undo it holds\n%q, want\n%q", got, disturbed)
-	}
+	treetest.Equal(t, treetest.Describe(t, dir), disturbed)
 }
 
 func TestRestoreOfASubdirectoryChangesNothingBesideIt(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -191,9 +190,7 @@ func TestLinksInTheDestinationAreNotFollowed(t *testing.T) {
 	before := treetest.Describe(t, outside)
 	mustCopy(t, src, dst)
 	treetest.Same(t, src, dst)
-	if after := treetest.Describe(t, outside); !slices.Equal(before, after) {
-		t.Errorf("%q became %q", before, after)
-	}
+	treetest.Equal(t, treetest.Describe(t, outside), before)
 }
 
 func TestBadRootsAreRefusedAndNothingIsCreated(t *testing.T) {
@@ -212,9 +209,7 @@ func TestBadRootsAreRefusedAndNothingIsCreated(t *testing.T) {
 	}
 	errtest.Contains(t, (&Copy{Source: src, Destination: dst}).Run(t.Context()), "jobs")
 	errtest.Contains(t, (&Copy{Source: src, Destination: dst, Jobs: 1, SkipXattrs: []string{"["}}).Run(t.Context()), "pattern")
-	if after := treetest.Describe(t, top); !slices.Equal(before, after) {
-		t.Errorf("%q became %q", before, after)
-	}
+	treetest.Equal(t, treetest.Describe(t, top), before)
 }
 
 func TestPathsMayExceedPathMax(t *testing.T) {
@@ -280,8 +275,8 @@ func TestSkippedXattrsAreLeftAlone(t *testing.T) {
 	must(t, os.Mkdir(dst, 0o755), unix.Setxattr(dst, "user.skip.theirs", nil, 0),
 		unix.Setxattr(src, "user.skip.ours", nil, 0), unix.Setxattr(src, "user.keep", nil, 0))
 	must(t, (&Copy{Source: src, Destination: dst, Jobs: 1, Verify: true, SkipXattrs: []string{"user.skip.*"}}).Run(t.Context()))
-	if line := treetest.Describe(t, dst)[0]; !strings.Contains(line, `["user.keep=" "user.skip.theirs="]`) {
-		t.Error(line)
+	if got := treetest.Describe(t, dst)["."].Xattrs; got != "user.keep= user.skip.theirs= " {
+		t.Error(got)
 	}
 }
 

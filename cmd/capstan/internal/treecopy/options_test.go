@@ -131,7 +131,7 @@ func TestDryRunListsWhatTheCopyThenDoes(t *testing.T) {
 	before := treetest.Describe(t, dst)
 	planned := dryRun()
 	expect("added turned", "modified ./", "modified d/data", "modified d/mode", "removed extra", "removed turned/", "removed turned/file")
-	if !slices.Equal(before, treetest.Describe(t, dst)) {
+	if !maps.Equal(before, treetest.Describe(t, dst)) {
 		t.Error("a dry run has changed the destination")
 	}
 	if done := mustRun(t, &Copy{Source: src, Destination: dst, Delete: true}); done != planned {
@@ -217,7 +217,7 @@ func TestSwappingDirectoriesForLinksLeadsNowhere(t *testing.T) {
 	swapper.Wait()
 	leaked, err := filepath.Glob(filepath.Dir(dst) + "/*/*/private")
 	leaked = slices.DeleteFunc(leaked, func(name string) bool { return lstat(t, filepath.Dir(name)).Mode&unix.S_IFMT == unix.S_IFLNK })
-	if err != nil || len(leaked) > 0 || !slices.Equal(before, treetest.Describe(t, outside)) {
+	if err != nil || len(leaked) > 0 || !maps.Equal(before, treetest.Describe(t, outside)) {
 		t.Errorf("it has copied %q, or changed %s: %v", leaked, outside, err)
 	}
 }
