@@ -2,7 +2,8 @@
 // It is for packages of internal/app, whose work needs real ranks or a real mount.
 //
 // The package's TestMain calls Main. The cluster and its mount start when a test first needs them.
-// Tests stay apart by working in directories of their own, which Dir makes.
+// Tests stay apart by working in directories of their own, which Dir makes. A test that would
+// harm the others takes a Private cluster.
 package clustertest
 
 import (
@@ -73,17 +74,43 @@ func Env(t testing.TB, c *conf.Config) *connect.Env {
 	return env
 }
 
+// Private starts an open cluster for one test, which may stop its daemons and damage its objects.
+// It needs no Main.
+func Private(t testing.TB) *demo.Cluster {
+	t.Helper()
+	daemons, err := open(t.TempDir(), 4)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if _, err := daemons.Close(context.Background()); err != nil {
+			t.Errorf("stop the test cluster: %v", err)
+		}
+	})
+	if err := daemons.Start(t.Context()); err != nil {
+		t.Fatalf("start the test cluster: %v", err)
+	}
+	return daemons
+}
+
+// open prepares a cluster below dir, with so many PGs in each pool.
+func open(dir string, pgs int) (*demo.Cluster, error) {
+	settings := conf.Default()
+	settings.OSDs = 1
+	settings.PGNumMeta, settings.PGNumData = pgs, pgs
+	daemons, err := demo.Open(filepath.Join(dir, "cluster"), settings)
+	// The demo shortens it, but a busy machine must not end a test's session.
+	settings.SessionValidity = conf.Default().SessionValidity
+	return daemons, err
+}
+
 func (c *cluster) start() (err error) {
 	if c.dir, err = os.MkdirTemp("", "clustertest"); err != nil {
 		return err
 	}
-	settings := conf.Default()
-	settings.OSDs, settings.PGNumMeta, settings.PGNumData = 1, 2, 2
-	if c.daemons, err = demo.Open(filepath.Join(c.dir, "cluster"), settings); err != nil {
+	if c.daemons, err = open(c.dir, 2); err != nil {
 		return err
 	}
-	// The demo shortens it, but a busy machine must not end a test's session.
-	settings.SessionValidity = conf.Default().SessionValidity
 	if err := c.secure(); err != nil {
 		return err
 	}

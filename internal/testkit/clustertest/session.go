@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,7 +20,7 @@ func Session(t testing.TB, env *connect.Env) *vfs.Session {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testkit.TimeLeft(t))
 		defer cancel()
 		if err := s.Close(ctx); err != nil {
 			t.Errorf("close the session: %v", err)

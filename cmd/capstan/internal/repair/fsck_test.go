@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -16,7 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/demo"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
-	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/msgr"
@@ -36,21 +35,8 @@ type fixture struct {
 // newFixture makes a tree through a client: /d/f and /d/sub/g with data, /hard and /d/hard of one
 // inode, and a stray's worth of removed names; then the metadata daemon stops.
 func newFixture(t *testing.T) *fixture {
-	c := conf.Default()
-	c.OSDs, c.PGNumMeta, c.PGNumData, c.OSDSize = 1, 4, 4, 256<<20
-	l, err := demo.Open(filepath.Join(t.TempDir(), "c"), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := clustertest.Private(t)
 	pt := &fixture{T: t, l: l, ino: map[string]wire.Ino{}}
-	t.Cleanup(func() {
-		if _, err := l.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
-	if err := l.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	cl, mons, err := mount.DialClient(t.Context(), l.Env, "test")
 	if err != nil {
 		t.Fatal(err)
