@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestDataMovesToAnotherPoolAndTheOldOneIsRetired(t *testing.T) {
@@ -14,7 +16,7 @@ func TestDataMovesToAnotherPoolAndTheOldOneIsRetired(t *testing.T) {
 		c.Must("pool", "create", pool, "size=1", "pg_num=2")
 		c.Must("fs", "add-data-pool", pool)
 		dir := mkdir(t, mnt+"/"+pool)
-		within(t, 60, "the rank knows the pool", func() bool { return setLayout(dir, dirLayout+".pool", pool) == nil })
+		testkit.Await(t, "the rank knows the pool", func() bool { return setLayout(dir, dirLayout+".pool", pool) == nil })
 	}
 	sh(t, mnt, `mkdir fast/p; head -c 1M /dev/urandom >fast/p/f`)
 	c.Must("copy", mnt+"/fast/p", mnt+"/cold/p")
@@ -36,7 +38,7 @@ func TestDataMovesToAnotherPoolAndTheOldOneIsRetired(t *testing.T) {
 	sh(t, mnt, `rmdir .snap/s; setfattr -n ceph.dir.layout.pool -v fast .`)
 	wantUser("/")
 	must(t, setLayout(mnt, dirLayout+".pool", "data"))
-	within(t, 60, "the pool is unused", func() bool {
+	testkit.Await(t, "the pool is unused", func() bool {
 		_, err := c.Run("fs", "rm-data-pool", "fast")
 		return err == nil
 	})
