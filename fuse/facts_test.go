@@ -217,6 +217,14 @@ func (s *script) lookups(path, name string) int {
 	return s.count(name) - before
 }
 
+// cache looks a path up, and keeps memory pressure from reclaiming its dentries.
+func (s *script) cache(t *testing.T, path string) {
+	t.Helper()
+	fd, err := unix.Open(s.path(path), unix.O_PATH|unix.O_CLOEXEC, 0)
+	must(t, err)
+	t.Cleanup(func() { must(t, unix.Close(fd)) })
+}
+
 func expect(t *testing.T, fact string, got, want any) {
 	t.Helper()
 	if got != want {
@@ -231,7 +239,7 @@ func TestFactN1Expire(t *testing.T) {
 	d := s.add(1, "d", true)
 	s.add(d, "f", false)
 	s.add(d, "place", true)
-	s.lookups("d/f", "f")
+	s.cache(t, "d/f")
 	s.lookups("d/no", "no")
 	expect(t, "a warm name is asked for", s.lookups("d/f", "f"), 0)
 	expect(t, "a warm absence is asked for", s.lookups("d/no", "no"), 0)
@@ -256,7 +264,7 @@ func TestFactN2EpochDetachesMounts(t *testing.T) {
 	d := s.add(1, "d", true)
 	s.add(d, "f", false)
 	s.add(d, "place", true)
-	s.lookups("d/f", "f")
+	s.cache(t, "d/f")
 	must(t, unix.Mount("/proc", s.path("d/place"), "", unix.MS_BIND, ""))
 	defer unix.Unmount(s.path("d/place"), unix.MNT_DETACH)
 	must(t, s.notify(8, nil))
@@ -271,7 +279,7 @@ func TestFactN3RevalidationOvertaken(t *testing.T) {
 	s := runScript(t, false)
 	d := s.add(1, "d", true)
 	s.add(d, "f", false)
-	s.lookups("d/f", "f")
+	s.cache(t, "d/f")
 	must(t, s.expire(d, "f"))
 	in, release := s.hold("f")
 	done := make(chan struct{})
@@ -298,8 +306,9 @@ func TestFactN4ExpireWaits(t *testing.T) {
 			s := runScript(t, false)
 			d := s.add(1, "d", true)
 			s.add(d, "f", false)
-			s.lookups("d/f", "f")
+			s.cache(t, "d/f")
 			in, release := s.hold("new")
+			defer release()
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
@@ -316,8 +325,8 @@ func TestFactN4ExpireWaits(t *testing.T) {
 			ch := make(chan error, 1)
 			go func() { ch <- s.expire(d, "f") }()
 			select {
-			case <-ch:
-				t.Error("EXPIRE_ONLY went by")
+			case err := <-ch:
+				t.Fatalf("EXPIRE_ONLY went by, with the result %v", err)
 			case <-time.After(100 * time.Millisecond):
 			}
 			must(t, s.expire(1, "d"))
@@ -333,7 +342,7 @@ func TestFactN5RenameCarries(t *testing.T) {
 	s := runScript(t, false)
 	d := s.add(1, "d", true)
 	s.add(d, "a", false)
-	s.lookups("d/a", "a")
+	s.cache(t, "d/a")
 	must(t, os.Rename(s.path("d/a"), s.path("d/b")))
 	expect(t, "LOOKUPs of the new name", s.lookups("d/b", "b"), 0)
 	expect(t, "LOOKUPs of the old name", s.lookups("d/a", "a"), 1)
