@@ -16,12 +16,6 @@ type Check interface {
 	func() bool | func() error
 }
 
-// The bounds of the pause between two checks.
-const (
-	minPause = time.Millisecond
-	maxPause = 250 * time.Millisecond
-)
-
 var errNotYet = errors.New("the condition is still false")
 
 // Await repeats check until it succeeds. At the test's deadline it ends the test, and prints what
@@ -39,9 +33,16 @@ func Await[C Check](t testing.TB, what string, check C) {
 		if TimeLeft(t) <= 0 {
 			supervisor.GiveUp(t, "waited %v for %q: %v", waited.Round(time.Second), what, err)
 		}
-		// A pause adds little to the wait so far, and keeps a costly check from taking a whole core.
-		time.Sleep(min(max(minPause, waited/20, 2*time.Since(asked)), maxPause))
+		time.Sleep(pause(waited, time.Since(asked)))
 	}
+}
+
+// pause adds little to the wait so far. In a long wait, it keeps a costly check to a third of the time.
+func pause(waited, lastCheck time.Duration) time.Duration {
+	const usual, longest = 250 * time.Millisecond, 5 * time.Second
+	forWait := min(waited/20, usual)
+	forCost := min(2*lastCheck, usual+waited/10, longest)
+	return max(time.Millisecond, forWait, forCost)
 }
 
 func run[C Check](check C) error {
