@@ -2,8 +2,8 @@
 //
 //	go run ./bench NAME [flags]
 //
-// To add one, write a function that declares its flags and calls rig.Setup or rig.Parse, and list
-// it in commands. Package rig starts clusters and mounts, and removes them however the run ends.
+// A new measurement of a mount is a workload in internal/fsbench/workloads.go, which compare runs on every
+// peer. Package rig starts clusters and mounts, and removes them however the run ends.
 package main
 
 import (
@@ -15,21 +15,13 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/bench/internal/clients"
-	"github.com/capstan-fs/capstan/bench/internal/databases"
-	"github.com/capstan-fs/capstan/bench/internal/dataset"
 	"github.com/capstan-fs/capstan/bench/internal/delaylink"
-	"github.com/capstan-fs/capstan/bench/internal/encryption"
-	"github.com/capstan-fs/capstan/bench/internal/erasure"
 	"github.com/capstan-fs/capstan/bench/internal/figures"
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
-	"github.com/capstan-fs/capstan/bench/internal/latency"
 	"github.com/capstan-fs/capstan/bench/internal/locks"
-	"github.com/capstan-fs/capstan/bench/internal/mounts"
-	"github.com/capstan-fs/capstan/bench/internal/osds"
 	"github.com/capstan-fs/capstan/bench/internal/ranks"
 	"github.com/capstan-fs/capstan/bench/internal/ranksim"
 	"github.com/capstan-fs/capstan/bench/internal/rig"
-	"github.com/capstan-fs/capstan/bench/internal/snapshots"
 )
 
 type command struct {
@@ -40,23 +32,28 @@ type command struct {
 var commands = []command{
 	{"figures", "what the manual publishes; rewrites its tables and chart", figures.Run},
 	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
-	{"latency", "everyday programs and streams, with a delay between clients and servers", latency.Compare},
-	{"databases", "commits a second of PostgreSQL and SQLite, beside other file systems and the local disk", databases.Compare},
-	{"dataset", "a training job's shuffled reads, in batches and with open and read", dataset.Compare},
-	{"warm", "warm stat, open and read, beside go-fuse's loopback", mounts.Warm},
-	{"mountmem", "the memory of idle mounts", mounts.Memory},
-	{"snapshots", "what snapshots, diffs and clones cost, and rm -r beside CephFS", snapshots.Run},
-	{"locks", "file locks over 1, 2 and 4 mounts, beside CephFS", locks.Compare},
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
 	{"ranks", "creates and stats on 1, 2 and 4 ranks", ranks.Rates},
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
-	{"osds", "object I/O beside a local file and rados bench", osds.Run},
-	{"erasure", "space, speed and latency of a 4+2 pool, beside replicas and Ceph's", erasure.Run},
-	{"encryption", "CPU and time of an encrypted cluster, beside one with TLS alone", encryption.Run},
-	{"compression", "space and speed of pools with and without compression, beside BlueStore's zstd", erasure.RunCompression},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},
 	{"creates", "one row of clients, on a cluster that you provide", clients.Creates},
+	preset("warm", "capstan loopback", "-only=*-warm"),
+	preset("locks", "capstan", "-only=*-pingpong"),
+	preset("latency", "capstan", "-rtt=1ms"),
+	preset("dataset", "capstan", "-only=dataset-* -n=16384"),
+	preset("encryption", "capstan-encrypted capstan-tls",
+		"-only=seq-write,seq-read-cold,fsync-*,create-empty,stat-cold,rename-same-dir,unlink -big=512 -n=5000 -cap=1m"),
+	preset("erasure", "capstan-ec capstan ceph-ec", "-only=stored-text-* -mbs=25 -procs=4 -big=512 -cap=30s"),
+	preset("compression", "capstan capstan-zstd capstan-ec capstan-ec-zstd ceph-zstd", "-only=stored-* -mbs=10 -procs=4 -big=96 -cap=30s"),
+}
+
+// preset is a short name for compare with some flags. Those of the command line override them.
+func preset(name, peers, flags string) command {
+	return command{name, fmt.Sprintf("compare -peers=%q %s", peers, flags), func() {
+		os.Args = slices.Concat(os.Args[:2], []string{"-peers", peers}, strings.Fields(flags), os.Args[2:])
+		fsbench.Compare()
+	}}
 }
 
 func main() {

@@ -1,18 +1,68 @@
 #!/usr/bin/env bash
-# Capstan with three OSDs and one rank. BINARY is the program to run. See common.sh for usage.
+# Capstan with OSDS (3) OSDs and one rank. BINARY is the program to run, and PEER the variant. The
+# cluster's files are in CLUSTER_DISK if that is set. BATCH allows batch reads. See common.sh for usage.
 . "$(dirname "$0")/common.sh"
+cluster=${CLUSTER_DISK:-$dir}/cluster
 
 check() { "$BINARY" version >/dev/null; }
 
+dev() { "$BINARY" dev "$@" --dir "$cluster"; }
+
+admin() { "$BINARY" "$@" --conf "$cluster/capstan.conf"; }
+
+status_is() { [ "$(admin status --json | json "$1")" = True ]; }
+
+move_osds() {
+	local id
+	dev down
+	for ((id = 0; id < OSDS; id++)); do
+		tar -C "$cluster/osd.$id" -cSf - . | tar -C "$OSD_DISKS/$id" -xSf -
+		mount --bind "$OSD_DISKS/$id" "$cluster/osd.$id"
+	done
+	dev up
+}
+
 up() {
-	local secure=
-	[ "${PEER:-}" != capstan-tls ] || secure=1
-	"$BINARY" dev up --dir "$dir/cluster" ${secure:+--secure} ${OSD_SIZE:+--osd-size "$OSD_SIZE"}
+	local flags=(${OSD_SIZE:+--osd-size "$OSD_SIZE"} ${OSDS:+--osds "$OSDS" --balance-every 0})
+	if variant tls encrypted; then flags+=(--secure); fi
+	if variant encrypted; then
+		(umask 077 && head -c 32 /dev/urandom | base64 >"$dir/secret")
+		flags+=(--secret-from "file:$dir/secret")
+	fi
+	dev up "${flags[@]}"
+	[ -z "${OSD_DISKS:-}" ] || move_osds
+	if [ -n "${OSDS:-}" ]; then
+		sleep 5 # while the PGs move to the OSDs that booted last
+		await 300 status_is 'j["pgs"]["clean"] == j["pgs"]["total"] and not j["pgs"]["filling"]'
+	fi
+	if variant ec ec-zstd; then admin pool set data ec 4+2; fi
+	if variant zstd ec-zstd; then admin pool set data compress on; fi
 	remount
 }
 
-mount_client() { start "${1##*/}" "$BINARY" mount -f -o allow_other --conf "$dir/cluster/capstan.conf" ${CAPSTAN_MOUNT_OPTS:+-o "$CAPSTAN_MOUNT_OPTS"} "$1"; }
+mount_client() {
+	start "${1##*/}" "$BINARY" mount -f -o "allow_other${BATCH:+,batch}" --conf "$cluster/capstan.conf" \
+		${CAPSTAN_MOUNT_OPTS:+-o "$CAPSTAN_MOUNT_OPTS"} "$1"
+}
 
-clean_up() { [ ! -e "$dir/cluster/capstan.conf" ] || "$BINARY" dev down --dir "$dir/cluster"; }
+convert() {
+	variant ec zstd ec-zstd || return 0
+	admin config set ec_after 2s
+	sleep 4 # until the OSDs have reported the last writes
+	await 300 status_is 'all(pool["counted"] and not pool["waiting_bytes"] for pool in j.get("coding", []))'
+	admin config unset ec_after
+}
+
+used_bytes() { admin status --json | json 'sum(osd["used"] for osd in j["osds"])'; }
+
+evict() { uncache "$cluster"/osd.*/store/block*; }
+
+clean_up() {
+	local osd
+	[ ! -e "$cluster/capstan.conf" ] || dev down
+	for osd in "$cluster"/osd.*/; do
+		if mountpoint -q "$osd"; then await 10 umount "$osd"; fi
+	done
+}
 
 main

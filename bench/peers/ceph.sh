@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # CephFS on 127.0.0.1: a monitor, a manager, OSDS (3) BlueStore OSDs on sparse files, an active and a
-# standby MDS, and ceph-fuse with CEPH_FUSE_OPTS. See common.sh for usage.
+# standby MDS, and ceph-fuse with CEPH_FUSE_OPTS. PEER is the variant. See common.sh for usage.
 . "$(dirname "$0")/common.sh"
 conf=$dir/ceph.conf
+osd_prefix=$dir/osd.
+[ -z "${OSD_DISKS:-}" ] || osd_prefix=$OSD_DISKS/
 monitor='[v2:127.0.0.1:13300,v1:127.0.0.1:16789]'
 
-check() { need ceph rados monmaptool ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse; }
+check() { need ceph rados monmaptool ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse setfattr; }
 
 admin() { ceph -c "$conf" --connect-timeout 60 "$@"; }
 
@@ -39,7 +41,7 @@ write_conf() { # write_conf FSID
 		[mgr]
 		mgr data = $dir/mgr
 		[osd]
-		osd data = $dir/osd.\$id
+		osd data = $osd_prefix\$id
 		osd objectstore = bluestore
 		bluestore block create = true
 		bluestore block size = 16106127360
@@ -61,7 +63,7 @@ up() {
 	start mon ceph-mon -c "$conf" -f -i a
 	start mgr ceph-mgr -c "$conf" -f -i x
 	for ((id = 0; id < ${OSDS:-3}; id++)); do
-		mkdir "$dir/osd.$id"
+		mkdir -p "$osd_prefix$id"
 		uuid=$(cat /proc/sys/kernel/random/uuid)
 		admin osd new "$uuid" $id
 		ceph-osd -c "$conf" -i $id --mkfs --osd-uuid "$uuid"
@@ -73,8 +75,26 @@ up() {
 	admin fs new bench meta data
 	admin osd set noscrub
 	admin osd set nodeep-scrub
+	[ -z "${OSDS:-}" ] || admin balancer off
+	if variant zstd; then
+		admin osd pool set data compression_algorithm zstd
+		admin osd pool set data compression_mode aggressive
+	elif variant ec; then
+		admin osd erasure-code-profile set coded k=4 m=2 crush-failure-domain=osd
+		admin osd pool create coded 64 64 erasure coded
+		admin osd pool set coded allow_ec_overwrites true
+		admin fs add_data_pool bench coded
+	fi
 	await 180 ready
 	remount
+	if variant ec; then setfattr -n ceph.dir.layout.pool -v coded "$dir/mnt-a"; fi
+}
+
+used_bytes() { admin osd df -f json | json 'j["summary"]["total_kb_used_data"] * 1024'; }
+
+evict() {
+	admin tell 'osd.*' cache drop
+	uncache "$osd_prefix"*/block
 }
 
 mount_client() { start "${1##*/}" ceph-fuse -c "$conf" -f --client_mountpoint=/ ${CEPH_FUSE_OPTS:-} "$1"; }

@@ -1,11 +1,14 @@
-# Sourced by each peer's script, which is run as PEER.sh check|up|remount|down [DIR].
+# Sourced by each peer's script, which is run as PEER.sh check|up|remount|evict|settle|down [DIR].
 #
 #   check     fail, naming what to install, unless the peer can run here
 #   up        create DIR, start the servers and mount DIR/mnt-a and DIR/mnt-b
 #   remount   mount both again, with empty client caches; server caches stay warm
+#   evict     drop file data from the servers' caches
+#   settle    wait until all data has its final form, and print the bytes that the servers use
 #   down      unmount, stop what up started and delete DIR
 #
-# A peer defines check, up and mount_client MOUNTPOINT, and then calls main.
+# A peer defines check, up and mount_client MOUNTPOINT, and then calls main. It may define evict,
+# and convert and used_bytes for settle. If OSD_DISKS is set, OSD n keeps its files in OSD_DISKS/n.
 set -euo pipefail
 action=${1:-} dir=${2:-}
 peer=$(basename "$0" .sh)
@@ -51,6 +54,42 @@ remount() {
 	for name in mnt-a mnt-b; do await 60 mountpoint -q "$dir/$name"; done
 }
 
+variant() { # variant NAME...: succeeds if PEER is the script's name, a hyphen and one of these
+	local name
+	for name; do [ "${PEER:-}" != "$peer-$name" ] || return 0; done
+	return 1
+}
+
+json() { python3 -c "import json, sys; j = json.load(sys.stdin); print($1)"; } # json EXPRESSION
+
+uncache() { # uncache FILE...: drops them from the page cache
+	local file
+	sync "$@"
+	for file; do dd if="$file" iflag=nocache count=0 status=none; done
+}
+
+evict() { die "cannot drop the caches of its servers"; }
+
+used_bytes() { die "cannot count the space that it uses"; }
+
+convert() { :; }
+
+settle() {
+	local before used
+	convert >&2
+	used=$(used_bytes)
+	for _ in {1..50}; do
+		sleep 6 # until the OSDs have freed blocks and reported that
+		before=$used
+		used=$(used_bytes)
+		if ((used - before < 262144 && before - used < 262144)); then
+			echo "$used"
+			return
+		fi
+	done
+	die "the used space keeps changing"
+}
+
 clean_up() { :; } # a peer's own part of down
 
 down() {
@@ -72,12 +111,12 @@ down() {
 
 main() {
 	case $action:$dir in
-	check:* | remount:/* | down:/*) "$action" ;;
+	check:* | remount:/* | evict:/* | settle:/* | down:/*) "$action" ;;
 	up:/*)
 		mkdir "$dir"
 		mkdir "$dir"/{log,pids,mnt-a,mnt-b}
 		up
 		;;
-	*) die "usage: $0 check | up DIR | remount DIR | down DIR, where DIR is absolute" ;;
+	*) die "usage: $0 check | up DIR | remount DIR | evict DIR | settle DIR | down DIR, where DIR is absolute" ;;
 	esac
 }

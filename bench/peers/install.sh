@@ -6,7 +6,7 @@ set -euo pipefail
 packages=(fuse3 iproute2)
 for peer; do
 	case $peer in
-	ceph) packages+=(ceph-common ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse) ;;
+	ceph) packages+=(attr ceph-common ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse) ;;
 	moosefs) packages+=(moosefs-master moosefs-chunkserver moosefs-client) ;;
 	*) echo "unknown peer $peer: choose ceph or moosefs" >&2; exit 1 ;;
 	esac

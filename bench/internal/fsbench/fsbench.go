@@ -20,15 +20,28 @@ import (
 )
 
 type config struct {
-	dirA, dirB  string
-	workers     int
-	count       int
-	bigMiB      int
-	limit       time.Duration
-	coldCommand string
-	cpuFile     string
-	trees       string
-	only        string
+	dirA, dirB    string
+	workers       int
+	count         int
+	bigMiB        int
+	limit         time.Duration
+	coldCommand   string
+	cpuFile       string
+	trees         string
+	only          string
+	settleCommand string
+	kernelThreads bool
+	pythonDir     string
+	pidFile       string
+}
+
+// declareSizes declares the flags that fsbench and compare share.
+func (c *config) declareSizes(flags *flag.FlagSet) {
+	flags.IntVar(&c.workers, "procs", 2, "parallel workers")
+	flags.IntVar(&c.count, "n", 300, "files per worker, or in a dataset of 4 KiB samples")
+	flags.IntVar(&c.bigMiB, "big", 128, "size of the large files in `MiB`")
+	flags.DurationVar(&c.limit, "cap", 2*time.Second, "time limit of each workload")
+	flags.StringVar(&c.only, "only", "*", "comma-separated `patterns` of workload names; a leading * leaves out dataset-* and stored-*")
 }
 
 // Run is the sub-command fsbench.
@@ -43,16 +56,16 @@ func dispatch(args []string, out io.Writer) error {
 	}
 	var c config
 	flags := flag.NewFlagSet("fsbench", flag.ExitOnError)
+	c.declareSizes(flags)
 	flags.StringVar(&c.dirA, "a", "", "`directory` to work in")
 	flags.StringVar(&c.dirB, "b", "", "the same `directory` on a second mount; enables the coherence workloads")
-	flags.IntVar(&c.workers, "procs", 2, "parallel workers")
-	flags.IntVar(&c.count, "n", 300, "files per worker")
-	flags.IntVar(&c.bigMiB, "big", 128, "size of the large files in `MiB`")
-	flags.DurationVar(&c.limit, "cap", 2*time.Second, "time limit of each workload")
 	flags.StringVar(&c.coldCommand, "cold", "", "shell `command` that remounts; enables the cold workloads")
 	flags.StringVar(&c.cpuFile, "cpuacct", "", "cgroup `file` that counts CPU time: cpuacct.usage or cpu.stat")
 	flags.StringVar(&c.trees, "tree", "", "comma-separated `directories` to copy; enables the tree workloads")
-	flags.StringVar(&c.only, "only", "*", "comma-separated `patterns` of workload names")
+	flags.BoolVar(&c.kernelThreads, "kthreads", false, "also count the CPU time of all kernel threads, which encrypt")
+	flags.StringVar(&c.settleCommand, "settle", "", "shell `command` that prints the bytes used at rest; enables the stored workloads")
+	flags.StringVar(&c.pythonDir, "python", "", "`directory` of the Python package; with -pidfile it enables the dataset workloads")
+	flags.StringVar(&c.pidFile, "pidfile", "", "`file` with the process id of the second mount")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

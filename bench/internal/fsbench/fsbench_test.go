@@ -32,12 +32,36 @@ func tempFile(t *testing.T, text string) string {
 func TestEveryWorkloadPassesOnALocalDirectory(t *testing.T) {
 	dir := t.TempDir()
 	var out bytes.Buffer
-	if err := dispatch([]string{"-a", dir, "-b", dir, "-n=4", "-big=1", "-cap=500ms", "-cold=true", "-tree=."}, &out); err != nil {
+	if err := dispatch([]string{"-a", dir, "-b", dir, "-n=4", "-big=1", "-cap=500ms", "-cold=true", "-tree=.", "-settle=false"}, &out); err != nil {
 		t.Fatal(err)
 	}
 	p, err := loadPeer("local=" + tempFile(t, out.String()))
-	if err != nil || len(p.runs) != len(workloads) || p.failures() != "" {
+	if err != nil || len(p.runs) != slices.IndexFunc(workloads, func(w workload) bool { return w.needs&onRequest != 0 }) || p.failures() != "" {
 		t.Errorf("%v\n%s", err, &out)
+	}
+}
+
+func TestStoredDataIsCountedAndVerified(t *testing.T) {
+	dir := t.TempDir()
+	twoCopies := "find " + shellCommand(dir) + ` -type f -exec cat {} {} \; | wc -c`
+	damage := "printf '\\0' 1<>$(echo " + shellCommand(dir) + "/*/text1)"
+	for cold, want := range map[string]string{"true": "", damage: "the 1048576 bytes at 0 are wrong"} {
+		var out bytes.Buffer
+		err := dispatch([]string{"-a", dir, "-big=2", "-cap=1h", "-tree=.", "-cold", cold, "-settle", twoCopies,
+			"-only=stored-*-write,stored-text-read-cold"}, &out)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p, err := loadPeer("local=" + tempFile(t, out.String()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := table([]peer{p}, spaceMetric); !strings.HasSuffix(got, "| stored-random-write | 2 |\n| stored-text-write | 2 |\n\n") {
+			t.Errorf("the table of space is\n%s", got)
+		}
+		if got := p.runs["stored-text-read-cold"][0].Error; got != want {
+			t.Errorf("after %s the read fails with %q, want %q", cold, got, want)
+		}
 	}
 }
 

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/capstan-fs/capstan/bench/internal/rig"
 )
 
 // result is one run of a workload. Rate and CPU are per operation, or per MB for sequential I/O.
@@ -18,6 +16,7 @@ type result struct {
 	CPU    float64 `json:"cpu_us"`
 	P50    float64 `json:"p50_us"`
 	P99    float64 `json:"p99_us"`
+	Space  float64 `json:"space,omitempty"` // that the data takes at rest, divided by its size
 	Capped bool    `json:"capped,omitempty"`
 	// Violations counts operations that began after a change on the other mount had returned, and
 	// did not reflect it.
@@ -66,7 +65,7 @@ func (b *bench) measure(n int, work func(*worker) error) (result, error) {
 	for i := range workers {
 		workers[i] = &worker{id: i, latencies: make([]time.Duration, 0, 1<<16)}
 	}
-	cpuBefore, err := rig.GroupCPU(b.cpuFile)
+	cpuBefore, err := b.readCPU()
 	if err != nil {
 		return result{}, err
 	}
@@ -82,8 +81,8 @@ func (b *bench) measure(n int, work func(*worker) error) (result, error) {
 	}
 	wg.Wait()
 	elapsed := time.Since(start)
-	cpuAfter, err := rig.GroupCPU(b.cpuFile)
-	return summarize(workers, elapsed, cpuAfter-cpuBefore), errors.Join(append(errs, err)...)
+	cpuAfter, err := b.readCPU()
+	return summarize(workers, elapsed, cpuAfter.since(cpuBefore)), errors.Join(append(errs, err)...)
 }
 
 func summarize(workers []*worker, elapsed, cpu time.Duration) (res result) {

@@ -25,13 +25,14 @@ type metric struct {
 }
 
 var (
-	cpuMetric  = metric{"CPU µs", func(r result) float64 { return r.CPU }}
-	rateMetric = metric{"per second", func(r result) float64 { return r.Rate }}
-	p50Metric  = metric{"p50 µs", func(r result) float64 { return r.P50 }}
-	p99Metric  = metric{"p99 µs", func(r result) float64 { return r.P99 }}
+	cpuMetric   = metric{"CPU µs", func(r result) float64 { return r.CPU }}
+	rateMetric  = metric{"per second", func(r result) float64 { return r.Rate }}
+	p50Metric   = metric{"p50 µs", func(r result) float64 { return r.P50 }}
+	p99Metric   = metric{"p99 µs", func(r result) float64 { return r.P99 }}
+	spaceMetric = metric{"space, times the size", func(r result) float64 { return r.Space }}
 )
 
-// writeTables prints a table of CPU and rate, one of latency, and a list of failures. A failure of
+// writeTables prints tables of CPU and rate, latency and space, and a list of failures. A failure of
 // the first peer, which is the one under test, is also an error.
 func writeTables(out io.Writer, args []string) error {
 	if len(args) == 0 {
@@ -47,7 +48,7 @@ func writeTables(out io.Writer, args []string) error {
 		peers = append(peers, p)
 		failures.WriteString(p.failures())
 	}
-	_, err := fmt.Fprintf(out, "%s\n%s\n%s", table(peers, cpuMetric, rateMetric), table(peers, p50Metric, p99Metric), &failures)
+	_, err := fmt.Fprint(out, table(peers, cpuMetric, rateMetric), table(peers, p50Metric, p99Metric), table(peers, spaceMetric), &failures)
 	if err == nil && peers[0].failures() != "" {
 		err = fmt.Errorf("%s had errors or coherence violations", peers[0].name)
 	}
@@ -89,6 +90,7 @@ func (p peer) failures() string {
 }
 
 // table has, for each metric, the first peer's median, then each other's and the ratio first/other.
+// It omits the workloads for which no peer has the last metric.
 func table(peers []peer, metrics ...metric) string {
 	first, others := peers[0], peers[1:]
 	head := []string{"workload"}
@@ -99,9 +101,8 @@ func table(peers []peer, metrics ...metric) string {
 		}
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "| %s |\n|---|%s\n", strings.Join(head, " | "), strings.Repeat("---:|", len(head)-1))
 	for _, w := range workloads {
-		if !slices.ContainsFunc(peers, func(p peer) bool { return p.runs[w.name] != nil }) {
+		if !slices.ContainsFunc(peers, func(p peer) bool { return p.runs[w.name].median(metrics[len(metrics)-1]) > 0 }) {
 			continue
 		}
 		row, base := []string{w.name}, first.runs[w.name]
@@ -113,7 +114,10 @@ func table(peers []peer, metrics ...metric) string {
 		}
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
 	}
-	return b.String()
+	if b.Len() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("| %s |\n|---|%s\n%s\n", strings.Join(head, " | "), strings.Repeat("---:|", len(head)-1), &b)
 }
 
 func (rs runs) failed() bool {

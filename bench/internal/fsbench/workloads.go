@@ -1,6 +1,7 @@
 package fsbench
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"path"
@@ -17,6 +18,7 @@ type bench struct {
 	empty, dirs, small [][]string // paths, per worker
 	seqBytes           int64
 	randBytes          int64
+	text               []byte
 }
 
 // requirement is a set of things that a workload needs from the command line.
@@ -26,6 +28,11 @@ const (
 	cold requirement = 1 << iota
 	twoMounts
 	sourceTree
+	python
+	atRest
+
+	// onRequest workloads take long and do not suit every peer, so a pattern that begins with * omits them.
+	onRequest = python | atRest
 )
 
 type workload struct {
@@ -79,17 +86,30 @@ var workloads = []workload{
 	{"ckpt-interleaved-lazy", twoMounts, "", checkpoint{shared: true, interleaved: true, lazy: true}.run},
 	{"fcntl-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("fcntl") }},
 	{"flock-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("flock") }},
+	{"dataset-4k-package", python, "", epoch{method: "package", size: smallBlock}.run},
+	{"dataset-4k-threads", python, "", epoch{method: "threads", size: smallBlock}.run},
+	{"dataset-4k-plain", python, "", epoch{method: "plain", size: smallBlock}.run},
+	{"dataset-4k-cached-package", python, "", epoch{method: "package", size: smallBlock, cached: true}.run},
+	{"dataset-4k-cached-threads", python, "", epoch{method: "threads", size: smallBlock, cached: true}.run},
+	{"dataset-110k-package", python, "", epoch{method: "package", size: largeSample}.run},
+	{"dataset-110k-threads", python, "", epoch{method: "threads", size: largeSample}.run},
+	{"dataset-110k-plain", python, "", epoch{method: "plain", size: largeSample}.run},
+	{"stored-random-write", atRest, "", (*bench).storeRandom},
+	{"stored-text-write", atRest | sourceTree, "", (*bench).storeText},
+	{"stored-text-read-cold", atRest | sourceTree | cold, "stored-text-write", (*bench).readText},
+	{"stored-text-read-4k-cold", atRest | sourceTree | cold, "stored-text-write", (*bench).readTextBlocks},
+	{"stored-text-fsync-4k-cold", atRest | sourceTree | cold, "stored-text-write", (*bench).overwriteTextBlocks},
 }
 
-// selectWorkloads returns those that match -only and that the other flags make possible.
-func selectWorkloads(c config) ([]workload, error) {
+// matching returns the workloads that the value of -only names.
+func matching(only string) ([]workload, error) {
 	var wanted []string
-	for pattern := range strings.SplitSeq(c.only, ",") {
+	for pattern := range strings.SplitSeq(only, ",") {
 		before := len(wanted)
 		for _, w := range workloads {
 			if ok, err := path.Match(pattern, w.name); err != nil {
 				return nil, fmt.Errorf("-only %s: %w", pattern, err)
-			} else if ok {
+			} else if ok && (w.needs&onRequest == 0 || !strings.HasPrefix(pattern, "*")) {
 				wanted = append(wanted, w.name)
 			}
 		}
@@ -97,12 +117,19 @@ func selectWorkloads(c config) ([]workload, error) {
 			return nil, fmt.Errorf("-only %s matches no workload", pattern)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
-		return !slices.Contains(wanted, w.name) ||
-			w.needs&cold != 0 && c.coldCommand == "" ||
+	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !slices.Contains(wanted, w.name) }), nil
+}
+
+// selectWorkloads returns those that match -only and that the other flags make possible.
+func selectWorkloads(c config) ([]workload, error) {
+	wanted, err := matching(c.only)
+	return slices.DeleteFunc(wanted, func(w workload) bool {
+		return w.needs&(cold|python) != 0 && c.coldCommand == "" ||
 			w.needs&twoMounts != 0 && c.dirB == "" ||
-			w.needs&sourceTree != 0 && c.trees == ""
-	}), nil
+			w.needs&sourceTree != 0 && c.trees == "" ||
+			w.needs&python != 0 && (c.pythonDir == "" || c.pidFile == "") ||
+			w.needs&atRest != 0 && c.settleCommand == ""
+	}), err
 }
 
 // execute prepares w's files and caches, and runs it.
@@ -114,10 +141,7 @@ func (b *bench) execute(w workload) (result, error) {
 		}
 	}
 	if w.needs&cold != 0 {
-		if out, err := exec.Command("sh", "-c", b.coldCommand).CombinedOutput(); err != nil {
-			return result{}, fmt.Errorf("cold command: %w: %s", err, out)
-		}
-		if err := waitFor(b.a); err != nil {
+		if err := b.remount(); err != nil {
 			return result{}, err
 		}
 	}
@@ -126,4 +150,20 @@ func (b *bench) execute(w workload) (result, error) {
 		b.done = append(b.done, w.name)
 	}
 	return res, err
+}
+
+func (b *bench) remount() error {
+	if _, err := output("sh", "-c", b.coldCommand); err != nil {
+		return fmt.Errorf("cold command: %w", err)
+	}
+	return waitFor(b.a)
+}
+
+// output runs a command. An error includes its standard error.
+func output(name string, args ...string) ([]byte, error) {
+	out, err := exec.Command(name, args...).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return nil, fmt.Errorf("%w: %s", err, exit.Stderr)
+	}
+	return out, err
 }

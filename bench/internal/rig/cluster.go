@@ -57,15 +57,7 @@ func (c Cluster) Pid(daemon string) (pid int) {
 	return 0
 }
 
-// Mount mounts the cluster on a new directory, in the background.
-func (c Cluster) Mount(flags ...string) (dir string) {
-	dir = TempDir(filepath.Dir(c.Dir), "mnt")
-	Defer(func() error { return unmount(dir, c.Capstan, "umount") })
-	c.Run(append([]string{"mount", dir}, flags...)...)
-	return dir
-}
-
-// MountForeground is Mount with a child of this program as the mount process.
+// MountForeground mounts the cluster on a new directory, with a child of this program as the mount process.
 func (c Cluster) MountForeground(flags ...string) (dir string, pid int) {
 	dir = TempDir(filepath.Dir(c.Dir), "mnt")
 	pid = Serve(dir, append([]string{c.Capstan, "mount", "-f", "--conf", c.Conf, dir}, flags...)...)

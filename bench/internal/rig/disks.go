@@ -17,13 +17,16 @@ func MountImage(dir, image string) (loop string) {
 	return loop
 }
 
-// MoveOSDs restarts a cluster of n OSDs with the files of OSD i in dir/i.
-func (c Cluster) MoveOSDs(dir string, n int) {
-	c.Dev("down")
-	for i := range n {
-		from, to := fmt.Sprint(c.Dir, "/osd.", i), fmt.Sprint(dir, "/", i)
-		Run("bash", "-o", "pipefail", "-c", `tar -C "$1" -cSf - . | tar -C "$2" -xSf -`, "bash", from, to)
-		Mount(from, "--bind", to)
-	}
-	c.Start()
+// EncryptingDisk returns a new ext4 file system that can encrypt, until the end of the Scope. Its loop
+// device adds no second cache.
+func EncryptingDisk(parent string, sizeMiB int) (dir string) {
+	work := TempDir(parent, "disk")
+	image, dir := work+"/image", work+"/root"
+	Run("fallocate", "--length", fmt.Sprint(sizeMiB, "M"), image)
+	Run("mkfs.ext4", "-q", "-O", "encrypt", "-T", "largefile", "-E", "nodiscard,lazy_journal_init=1", image)
+	loop := strings.TrimSpace(Run("losetup", "--find", "--show", "--direct-io=on", image))
+	Defer(func() error { return Do("losetup", "--detach", loop) })
+	Must(os.Mkdir(dir, 0o755))
+	Mount(dir, "-o", "noinit_itable", loop)
+	return dir
 }

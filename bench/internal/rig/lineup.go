@@ -17,6 +17,18 @@ import (
 // inNamespace marks the second stage of SetupLineup. bench/peers/moosefs.sh checks it too.
 const inNamespace = "COMPARE_IN_NETNS"
 
+// namedPeers begin with the name of their script. Any other peer is a build of Capstan.
+var namedPeers = []string{"capstan", "capstan-tls", "capstan-encrypted", "capstan-ec", "capstan-zstd", "capstan-ec-zstd",
+	"ceph", "ceph-ec", "ceph-zstd", "moosefs", "loopback", "local"}
+
+func scriptOf(peer string) string {
+	if !slices.Contains(namedPeers, peer) {
+		return "capstan"
+	}
+	script, _, _ := strings.Cut(peer, "-")
+	return script
+}
+
 // Lineup is the peers that a measurement compares, and the directory for their files.
 type Lineup struct {
 	Names  []string
@@ -29,7 +41,10 @@ type Lineup struct {
 func SetupLineup(defaultPeers string) Lineup {
 	list := flag.String("peers", defaultPeers, `what to measure; ratios are the first divided by each other
   capstan, capstan-tls      the working tree, open or with dev up --secure
+  capstan-encrypted         the same with TLS and encryption at rest
+  capstan-ec, capstan-zstd  the same with a 4+2 or a compressed pool; capstan-ec-zstd has both
   ceph, moosefs, loopback   see bench/peers
+  ceph-ec, ceph-zstd        Ceph with a 4+2 or a compressed pool
   local                     the local disk
   PATH or REVISION          another capstan binary, or a git revision to build
 `)
@@ -63,7 +78,12 @@ func SetupLineup(defaultPeers string) Lineup {
 // File names a file of peer i: ".bin" is its program, and ".json" starts empty for its results.
 func (l Lineup) File(i int, suffix string) string { return fmt.Sprint(l.Out, "/peer", i, suffix) }
 
-// Alternate starts each peer once in every round, calls run, and removes the peer again.
+// Has reports whether one of these peers takes part.
+func (l Lineup) Has(peers ...string) bool {
+	return slices.ContainsFunc(l.Names, func(name string) bool { return slices.Contains(peers, name) })
+}
+
+// Alternate calls run for each peer once in every round, in a Scope of its own.
 func (l Lineup) Alternate(run func(i int, p Peer)) {
 	began := time.Now()
 	for round := range l.rounds {
@@ -72,11 +92,7 @@ func (l Lineup) Alternate(run func(i int, p Peer)) {
 				i = len(l.Names) - 1 - i
 			}
 			fmt.Fprintf(os.Stderr, "%.0f s: round %d of %d: %s\n", time.Since(began).Seconds(), round+1, l.rounds, l.Names[i])
-			Scope(func() {
-				p := l.open(i)
-				p.Up()
-				run(i, p)
-			})
+			Scope(func() { run(i, l.open(i)) })
 		}
 	}
 	fmt.Fprintf(os.Stderr, "%.0f s: writing %s/table.md\n", time.Since(began).Seconds(), l.Out)
@@ -90,26 +106,22 @@ func (l Lineup) Report(write func(io.Writer) error) {
 
 func (l Lineup) open(i int) Peer {
 	Must(errors.Join(os.Setenv("PEER", l.Names[i]), os.Setenv("BINARY", l.File(i, ".bin"))))
-	script := "capstan"
-	if slices.Contains([]string{"ceph", "moosefs", "loopback", "local"}, l.Names[i]) {
-		script = l.Names[i]
-	}
-	return NewPeer(script, l.Out+"/running")
+	return NewPeer(scriptOf(l.Names[i]), l.Out+"/running")
 }
 
 func buildPeer(peer, binary string) {
 	Must(os.RemoveAll(binary))
 	switch info, err := os.Stat(peer); {
-	case peer == "ceph" || peer == "moosefs" || peer == "local":
-	case peer == "capstan" || peer == "capstan-tls":
-		Build(Source(), "./cmd/capstan", binary)
 	case peer == "loopback":
 		Build(Source(), Loopback, binary)
+	case scriptOf(peer) != "capstan":
+	case slices.Contains(namedPeers, peer):
+		Build(Source(), "./cmd/capstan", binary)
 	case err == nil && info.Mode().IsRegular():
 		Run("cp", "--", peer, binary)
 	default:
 		if _, err := Try("git", "-C", Source(), "cat-file", "-e", peer+"^{commit}"); err != nil {
-			Failf("%s is not capstan, capstan-tls, ceph, moosefs, loopback, a file or a git revision", peer)
+			Failf("%s is not %s, a file or a git revision", peer, strings.Join(namedPeers, ", "))
 		}
 		tree := binary + ".source" // a fixed path, so that the next run finds the build cached
 		Must(os.RemoveAll(tree))

@@ -16,30 +16,12 @@ import (
 // Median returns the middle value, or the upper of the two.
 func Median[T cmp.Ordered](values []T) T { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-// LowMedian returns the middle value, or the lower of the two.
-func LowMedian[T cmp.Ordered](values []T) T {
-	return slices.Sorted(slices.Values(values))[(len(values)-1)/2]
-}
-
-// Percentile99 returns the 99th percentile.
-func Percentile99[T cmp.Ordered](values []T) T {
-	return slices.Sorted(slices.Values(values))[(len(values)-1)*99/100]
-}
-
 // Numbers returns the first group of each match in a program's output.
 func Numbers(pattern, text string) (found []float64) {
 	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		found = append(found, Get(strconv.ParseFloat(match[1], 64)))
 	}
 	return found
-}
-
-// Sum adds up values.
-func Sum[T int | float64](values []T) (sum T) {
-	for _, v := range values {
-		sum += v
-	}
-	return sum
 }
 
 // Read returns a file's text.

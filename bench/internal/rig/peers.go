@@ -28,22 +28,3 @@ func (p Peer) Up() {
 		Failf("%w\n%s%s", err, out, logs)
 	}
 }
-
-// Beside runs the measurement of each peer in the list, which may name capstan and ceph.
-func (w Workspace) Beside(list string, capstan func(), ceph func(Peer)) {
-	var runs []func()
-	for _, name := range List(list) {
-		switch name {
-		case "capstan":
-			runs = append(runs, capstan)
-		case "ceph":
-			p := NewPeer(name, w.Path(name))
-			runs = append(runs, func() { ceph(p) })
-		default:
-			Failf("unknown peer %q: choose capstan or ceph", name)
-		}
-	}
-	for _, run := range runs {
-		Scope(run)
-	}
-}

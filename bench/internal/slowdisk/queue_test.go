@@ -19,11 +19,8 @@ func TestRequestsWaitInOrder(t *testing.T) {
 		{"queued, without a seek", 8 * ms, 105_000, 1000, 101 * ms},
 		{"no burst after a pause", time.Hour, 106_000, 2000, 2 * ms},
 	} {
-		if got := q.add(time.Unix(0, 0).Add(r.at), r.off, r.n, true); got != r.want {
+		if got := q.add(time.Unix(0, 0).Add(r.at), r.off, r.n); got != r.want {
 			t.Errorf("%s: took %v, want %v", r.name, got, r.want)
 		}
-	}
-	if want := (Counters{Bytes: 103_000, BulkReads: 1, Busy: 111 * ms}); q.done != want {
-		t.Errorf("counted %+v, want %+v", q.done, want)
 	}
 }

@@ -10,9 +10,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
@@ -69,29 +66,6 @@ func (s *Set) setSpeed(speed Speed) {
 	}
 }
 
-// Counters adds up those of all disks.
-func (s *Set) Counters() (sum Counters) {
-	for _, m := range s.images {
-		m.queue.mu.Lock()
-		c := m.queue.done
-		m.queue.mu.Unlock()
-		sum = Counters{sum.Bytes + c.Bytes, sum.BulkReads + c.BulkReads, sum.Busy + c.Busy}
-	}
-	return sum
-}
-
-// Evict drops all files of this name from the page cache. Each disk must have one.
-func (s *Set) Evict(name string) {
-	paths := slices.Concat(rig.Get(filepath.Glob(s.Dir+"/*/"+name)), rig.Get(filepath.Glob(s.Dir+"/*/*/"+name)))
-	if len(paths) < len(s.images) {
-		rig.Failf("only %d of %d disks have a file %q", len(paths), len(s.images), name)
-	}
-	for _, path := range paths {
-		f := rig.Get(os.Open(path))
-		rig.Must(errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close()))
-	}
-}
-
 // image is the file behind one loop device. It has no write cache, so a flush is free.
 type image struct {
 	fs.Inode
@@ -113,13 +87,13 @@ func (m *image) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno { re
 
 func (m *image) Read(_ context.Context, _ fs.FileHandle, dst []byte, off int64) (fuse.ReadResult, syscall.Errno) {
 	part := m.part(off, len(dst))
-	return fuse.ReadResultData(part), sleep(m.queue.add(time.Now(), off, len(part), true))
+	return fuse.ReadResultData(part), sleep(m.queue.add(time.Now(), off, len(part)))
 }
 
 func (m *image) Write(_ context.Context, _ fs.FileHandle, src []byte, off int64) (uint32, syscall.Errno) {
 	began := time.Now()
 	n := copy(m.part(off, len(src)), src)
-	return uint32(n), sleep(m.queue.add(began, off, n, false) - time.Since(began))
+	return uint32(n), sleep(m.queue.add(began, off, n) - time.Since(began))
 }
 
 func (m *image) part(off int64, n int) []byte {
