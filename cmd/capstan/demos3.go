@@ -52,7 +52,7 @@ func (g *demoGateway) start(ctx context.Context, env *connect.Env, mnt, listen, 
 		return "", err
 	}
 	url, err := g.startChild(program, listen, logPath)
-	return fmt.Sprintf("\nS3 shows %s as the bucket %s:\n\n%s\nexport AWS_ENDPOINT_URL=%s AWS_REGION=us-east-1\naws s3 ls s3://%[2]s\n",
+	return fmt.Sprintf("\nS3 shows %s as the bucket %s:\n\n%s\nexport AWS_ENDPOINT_URL=%s AWS_REGION=us-east-1\naws --endpoint-url %[4]s s3 ls s3://%[2]s\n",
 		filepath.Join(mnt, demoBucket), demoBucket, s3KeyText(key), url), err
 }
 

@@ -78,19 +78,27 @@ func s3BucketAddCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "add NAME DIR", Short: "Show a directory as a bucket", Args: cobra.ExactArgs(2),
 		Long: `DIR is a path from the root of the file system, without the mount point and without symbolic links.
 It may lie in a snapshot. Its permissions decide who can use the bucket.`}
+	mask := cmd.Flags().String("umask", "", "octal mask for uploads, such as 007 for a group (default: the gateway's)")
 	text := func(b registry.Bucket) string {
 		return fmt.Sprintf("bucket %s shows %s", b.Name, printable.Escape(b.Path))
 	}
 	return s3Verb(cmd, text, func(r *registry.Registry, args []string) (registry.Bucket, error) {
-		return r.AddBucket(args[0], args[1])
+		if !cmd.Flags().Changed("umask") {
+			return r.AddBucket(args[0], args[1])
+		}
+		var umask registry.Umask
+		if err := umask.UnmarshalText([]byte(*mask)); err != nil {
+			return registry.Bucket{}, err
+		}
+		return r.AddBucketWithUmask(args[0], args[1], &umask)
 	})
 }
 
 func s3BucketListCmd() *cobra.Command {
 	table := func(buckets []registry.Bucket) string {
-		rows := []string{"NAME\tCREATED\tDIRECTORY"}
+		rows := []string{"NAME\tCREATED\tDIRECTORY\tUMASK"}
 		for _, b := range buckets {
-			rows = append(rows, printable.Escape(b.Name)+"\t"+b.Created.Format(time.DateOnly)+"\t"+printable.Escape(b.Path))
+			rows = append(rows, printable.Escape(b.Name)+"\t"+b.Created.Format(time.DateOnly)+"\t"+printable.Escape(b.Path)+"\t"+b.UmaskText())
 		}
 		return strings.Join(rows, "\n")
 	}

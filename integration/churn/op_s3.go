@@ -183,10 +183,23 @@ func (t *turn) deleteObject(name string) error {
 	case !r.ok():
 		return t.judgeRefusal(r, name, 0)
 	}
-	if err := errors.Join(os.Remove(filepath.Join(t.home.model, name)), t.home.reload()); err != nil {
+	got, err := t.readHome(t.soundMount())
+	if err != nil {
 		return err
 	}
-	return t.checkHome(t.soundMount(), finding{rule: sameTree})
+	want := t.home.tree.Without(name)
+	for dir := path.Dir(name); dir != "." && !got[dir].IsDir() && mayEndWithLastObject(want, dir); dir = path.Dir(dir) {
+		want = want.Without(dir)
+	}
+	if err := t.report(differences(got, want, finding{rule: sameTree, where: t.home.dir()})...); err != nil {
+		return err
+	}
+	return t.home.adopt(got)
+}
+
+// mayEndWithLastObject reports whether dir is empty and has no quota.
+func mayEndWithLastObject(tree filetree.Tree, dir string) bool {
+	return len(tree.Sub(dir)) == 1 && tree[dir].Quota == ""
 }
 
 // s3Download reads a file that anybody may have written, and sometimes deletes it.

@@ -35,6 +35,9 @@ func (n *Node) IsDir() bool { return n.Type == syscall.S_IFDIR }
 // IsLink reports whether n is a symbolic link.
 func (n *Node) IsLink() bool { return n.Type == syscall.S_IFLNK }
 
+// Parent returns the directory through which n was reached. A root is its own parent.
+func (n *Node) Parent() *Node { return n.parent }
+
 // Contains reports whether dir was reached through n, or is n.
 func (n *Node) Contains(dir *Node) bool {
 	for dir.Ino != n.Ino && dir.parent != dir {

@@ -43,6 +43,7 @@ func (s shell) run(script string) {
 func TestAWSCommandLine(t *testing.T) {
 	newShell(t).run(`
 		export AWS_CA_BUNDLE=$CA
+		aws() { command aws --endpoint-url $AWS_ENDPOINT_URL "$@"; }
 		aws s3 sync --no-progress tree s3://$B/up
 		diff -r tree $MOUNTED/up
 		echo changed >$MOUNTED/up/small
@@ -66,10 +67,15 @@ func TestRclone(t *testing.T) {
 		touch -d 2020-02-02T12:00 tree/small
 		rclone sync tree :s3:$B/up
 		rclone lsl :s3:$B/up/small | grep 2020-02-02
+		for file in small deep/er/large; do echo job | dd of=$MOUNTED/up/$file conv=notrunc; done
+		rclone sync :s3:$B/up tree
+		diff -r tree $MOUNTED/up
 		echo new | tee tree/new >$MOUNTED/up/new
 		rclone move :s3:$B/up :s3:$B/moved
 		rclone copy :s3:$B/moved down
 		diff -r tree down
+		(umask 022; mkdir -p $MOUNTED/moved/job/a/b; touch $MOUNTED/moved/job/a/b/part)
+		chown -R --reference $MOUNTED $MOUNTED/moved/job
 		rclone purge :s3:$B/moved
 		rmdir $MOUNTED`)
 }

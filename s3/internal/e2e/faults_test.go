@@ -56,6 +56,15 @@ type version struct {
 
 // GW1 and GW2. The gateway dies together with the ranks, so nobody can replay what was not durable.
 func TestAcknowledgedUploadsSurviveCrashes(t *testing.T) {
+	must(t, onCluster(func() error {
+		if !t.Run("replicated", uploadDuringCrashes) {
+			return errFailed
+		}
+		return nil
+	}, "--standbys", "1", "--osd-size", "2GiB", "--session-validity", "15s"))
+}
+
+func uploadDuringCrashes(t *testing.T) {
 	gateway := startGateway(t)
 	b := newBucket(t, gateway)
 	must(t, unix.Setxattr(b.dir, "ceph.dir.pin", []byte("1"), 0))
@@ -81,14 +90,14 @@ func TestAcknowledgedUploadsSurviveCrashes(t *testing.T) {
 			}
 		})
 	}
-	await := func(more int64) {
+	awaitUploads := func(more int64) {
 		goal := acknowledged.Load() + more
-		testkit.Await(t, "more uploads", func() bool { return acknowledged.Load() >= goal })
+		testkit.Await(t, "more uploads are acknowledged", func() bool { return acknowledged.Load() >= goal })
 	}
-	await(1)
+	awaitUploads(1)
 	_, err := cluster.Dev("kill", "osd.1")
 	must(t, err)
-	await(2)
+	awaitUploads(2)
 	_, err = cluster.Dev("kill", "mds.a", "mds.b", "mds.c")
 	must(t, errors.Join(err, gateway.Stop(syscall.SIGKILL)))
 	writers.Wait()
@@ -169,18 +178,23 @@ func TestConditionalWritesAreLinearizable(t *testing.T) {
 	histories := make([][]porcupine.Operation, 7)
 	var refused, succeeded atomic.Int64
 	var clients sync.WaitGroup
+	created := make(chan struct{})
+	answered := sync.OnceFunc(func() { close(created) })
 	began := time.Now()
 	rng := seeds.Rand(t)
 	for id := range histories {
 		clients.Go(func() {
 			var r swapped
 			var etag string
-			for i := range 200 {
+			for i := 1; i < 120; i++ { // all begin by creating the key, so some are refused
 				var s swap
 				if i%2 == 1 {
 					s = swap{r.value, fmt.Sprint(id, "-", i)}
 				}
 				time.Sleep(time.Duration(rng.IntN(5000)) * time.Microsecond)
+				if id == 0 && i == 1 { // and one succeeds
+					<-created
+				}
 				call := int64(time.Since(began))
 				var err error
 				if id == 0 {
@@ -191,6 +205,7 @@ func TestConditionalWritesAreLinearizable(t *testing.T) {
 				} else if s.to != "" {
 					succeeded.Add(1)
 				}
+				answered()
 				if err != nil {
 					t.Errorf("client %d, %+v: %v", id, s, err)
 					return

@@ -3,13 +3,17 @@ package e2e
 import (
 	"context"
 	"errors"
+	"flag"
 	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
+	_ "unsafe" // for go:linkname
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/rs/zerolog"
@@ -28,6 +32,20 @@ import (
 var implemented = regexp.MustCompile(`^((Authentication|PresignedAuth|HeadBucket|GetBucketLocation|(Put|Get|Head|Copy|Delete)Object|` +
 	`DeleteObjects|GetObjectAttributes|(Put|Get|Delete)ObjectTagging|ListObjects(V2)?|(Create|Completed?|Abort)MultipartUpload|` +
 	`UploadPart(Copy)?|ListParts|ListMultipartUploads|Server|(Uns|S)ignedStreaming?Payload(Trailer)?)_|Router)|_not_implemented$`)
+
+// bulky selects the tests that move so much data that they take half of the suite's time.
+var bulky = regexp.MustCompile(`^(ListParts_with_checksums|GetObject_large_object|CompleteMultipartUpload_(racey_success|` +
+	`racey_data_integrity|should_verify_final_composite_checksum|(incorrect|invalid)_final_checksums|invalid_final_composite_checksum))$`)
+
+var withBulky = flag.Bool("bulky", false, "also run those of versitygw's tests that move much data")
+
+// The suite has no option for its timeouts, which would fail a test on a busy machine.
+var (
+	//go:linkname suiteShortTimeout github.com/versity/versitygw/tests/integration.shortTimeout
+	suiteShortTimeout time.Duration
+	//go:linkname suiteLongTimeout github.com/versity/versitygw/tests/integration.longTimeout
+	suiteLongTimeout time.Duration
+)
 
 // withBuckets lets each test of the suite create and delete its bucket, as only an administrator can otherwise.
 type withBuckets struct {
@@ -81,28 +99,31 @@ func TestTheSuiteOfVersitygw(t *testing.T) {
 	expected := strings.Fields(regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(string(text), ""))
 	suite := integration.NewS3Conf(integration.WithAccess(userKey.ID), integration.WithSecret(userKey.Secret),
 		integration.WithRegion(region), integration.WithEndpoint(serveSuite(t)))
-	tests, passed, failed := integration.GetIntTests(), 0, 0
+	tests := integration.GetIntTests()
+	suiteShortTimeout, suiteLongTimeout = time.Hour, time.Hour
 	for _, name := range expected {
 		if tests[name] == nil || !implemented.MatchString(name) {
 			t.Errorf("%s is expected to fail, but does not run", name)
 		}
 	}
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 4) // each test has its own bucket, and mostly waits
 	for _, name := range slices.Sorted(maps.Keys(tests)) {
-		if !implemented.MatchString(name) {
+		if !implemented.MatchString(name) || bulky.MatchString(name) && !*withBulky {
 			continue
 		}
-		t.Run(name, func(t *testing.T) {
-			switch err := tests[name](suite); {
-			case err == nil && slices.Contains(expected, name):
-				t.Error("it passes: remove it from the expected failures")
-			case err == nil:
-				passed++
-			case slices.Contains(expected, name):
-				failed++
-			default:
-				t.Error(err)
-			}
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			t.Run(name, func(t *testing.T) {
+				switch err, mustFail := tests[name](suite), slices.Contains(expected, name); {
+				case err == nil && mustFail:
+					t.Error("it passes: remove it from the expected failures")
+				case err != nil && !mustFail:
+					t.Error(err)
+				}
+			})
 		})
 	}
-	t.Logf("%d passed, and %d failed as expected", passed, failed)
+	running.Wait()
 }

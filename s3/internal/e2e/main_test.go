@@ -2,17 +2,17 @@ package e2e
 
 import (
 	"bytes"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -30,31 +30,49 @@ const (
 )
 
 var (
+	program     = os.Getenv("CAPSTAN_BIN")
 	cluster     *rig.Cluster
 	mountPoint  string
 	userKey     registry.Key
 	certificate string // a file, with its key in certificate + ".key"
 	httpClient  *http.Client
+	buckets     atomic.Int32 // made so far
 )
 
 func TestMain(m *testing.M) {
-	program := os.Getenv("CAPSTAN_BIN")
 	if program == "" {
 		fmt.Println("skipped: run make s3-test")
 		return
 	}
-	if err := run(m, program); err != nil {
+	if err := run(m); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(m *testing.M, program string) (err error) {
+func run(m *testing.M) error {
+	return onCluster(func() error {
+		if err := makeCertificate(cluster.Dir); err != nil {
+			return err
+		}
+		if m.Run() != 0 {
+			return errFailed
+		}
+		return nil
+	}, "--osds", "1", "--standbys", "0", "--osd-size", "8GiB")
+}
+
+var errFailed = errors.New("a test has failed")
+
+// onCluster runs tests with cluster, mountPoint and userKey set to those of a new cluster.
+func onCluster(tests func() error, flags ...string) (err error) {
+	outerCluster, outerMount, outerKey := cluster, mountPoint, userKey
+	defer func() { cluster, mountPoint, userKey = outerCluster, outerMount, outerKey }()
 	dir, err := os.MkdirTemp("", "capstan-s3-test")
 	if err != nil {
 		return err
 	}
-	cluster, err = rig.Start(program, dir, "--secure", "--ranks", "2", "--standbys", "1", "--osd-size", "2GiB", "--session-validity", "6s")
+	cluster, err = rig.Start(program, dir, append([]string{"--secure", "--ranks", "2"}, flags...)...)
 	defer func() {
 		if err = errors.Join(err, cluster.Stop()); err == nil {
 			err = os.RemoveAll(dir)
@@ -63,17 +81,17 @@ func run(m *testing.M, program string) (err error) {
 	if err != nil {
 		return err
 	}
-	if mountPoint, err = cluster.Mount(); err != nil {
+	if err := os.Chmod(dir, 0o711); err != nil { // other users enter the mount
+		return err
+	}
+	if mountPoint, err = cluster.Mount("-o", "allow_other"); err != nil {
 		return err
 	}
 	if userKey, err = cluster.Key(userID); err != nil {
 		return err
 	}
-	if err := makeCertificate(dir); err != nil {
-		return err
-	}
-	if m.Run() != 0 {
-		return fmt.Errorf("the logs are in %s", dir)
+	if err := tests(); err != nil {
+		return fmt.Errorf("%w: the logs are in %s", err, dir)
 	}
 	return nil
 }
@@ -122,12 +140,12 @@ type bucket struct {
 	dir  string // on the mount
 }
 
-func newBucket(t *testing.T, gateway *rig.Process) bucket {
-	name := strings.ToLower(rand.Text())
+func newBucket(t *testing.T, gateway *rig.Process, flags ...string) bucket {
+	name := fmt.Sprint("bucket", buckets.Add(1))
 	b := bucket{t: t, name: &name, dir: filepath.Join(mountPoint, name)}
 	must(t, os.Mkdir(b.dir, 0o755))
 	must(t, os.Chown(b.dir, userID, userID))
-	_, err := cluster.Capstan("s3", "bucket", "add", name, "/"+name)
+	_, err := cluster.Capstan(append([]string{"s3", "bucket", "add", name, "/" + name}, flags...)...)
 	must(t, err)
 	return b.via(gateway, userKey)
 }
@@ -168,7 +186,7 @@ func codeOf(err error) string {
 
 func randomBytes(t *testing.T, n int) []byte {
 	data := make([]byte, n)
-	_, err := rand.Read(data)
+	_, err := rand.NewChaCha8([32]byte{byte(n)}).Read(data)
 	must(t, err)
 	return data
 }

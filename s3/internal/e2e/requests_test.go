@@ -38,7 +38,8 @@ type rawRequest struct {
 	length         int64
 }
 
-func (r rawRequest) send(t *testing.T, gateway *rig.Process) (response string) {
+// begin sends the request on a connection that ends with the test.
+func (r rawRequest) begin(t *testing.T, gateway *rig.Process) *net.TCPConn {
 	t.Helper()
 	req, err := http.NewRequest(r.method, gateway.URL+r.target, nil)
 	must(t, err)
@@ -54,11 +55,24 @@ func (r rawRequest) send(t *testing.T, gateway *rig.Process) (response string) {
 	must(t, req.Header.Write(&wire))
 	conn, err := net.Dial("tcp", req.Host)
 	must(t, err)
-	defer func() { must(t, conn.Close()) }()
+	t.Cleanup(func() { must(t, conn.Close()) })
 	_, err = conn.Write(append(wire.Bytes(), "\r\n"+r.body...))
 	must(t, err)
-	must(t, conn.(*net.TCPConn).CloseWrite())
-	resp, err := http.ReadResponse(bufio.NewReader(conn), req)
+	return conn.(*net.TCPConn)
+}
+
+func (r rawRequest) send(t *testing.T, gateway *rig.Process) (response string) {
+	t.Helper()
+	conn := r.begin(t, gateway)
+	if r.length > int64(len(r.body)) {
+		must(t, conn.CloseWrite())
+	}
+	return readResponse(t, conn)
+}
+
+func readResponse(t *testing.T, conn net.Conn) string {
+	t.Helper()
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	must(t, err)
 	body, err := io.ReadAll(resp.Body)
 	must(t, err)
@@ -98,6 +112,17 @@ func TestABadRequestChangesNothing(t *testing.T) {
 		{rawRequest{method: "DELETE", target: "/" + *b.name}, "NotImplemented"},
 		{rawRequest{method: "PUT", target: "/" + *b.name}, "BucketAlreadyOwnedByYou"},
 		{rawRequest{method: "PUT", target: "/new-bucket"}, "AccessDenied"},
+		{rawRequest{method: "GET", target: k + "?torrent"}, "NotImplemented"},
+		{rawRequest{method: "GET", target: k + "?AWSAccessKeyId=a&Expires=1&Signature=b"}, "InvalidRequest"},
+		{rawRequest{method: "GET", target: k, headers: map[string]string{"X-Amz-Server-Side-Encryption": "AES256"}}, "NotImplemented"},
+		{rawRequest{method: "GET", target: "/" + *b.name + "?allow-unordered=true"}, "NotImplemented"},
+		{rawRequest{method: "GET", target: "/" + *b.name + "?encoding-type=hex"}, "InvalidArgument"},
+		{rawRequest{method: "PUT", target: "/" + *b.name + "?policy", body: "{}"}, "NotImplemented"},
+		{rawRequest{method: "PUT", target: k + "?x-amz-acl=public-read"}, "NotImplemented"},
+		{rawRequest{method: "PUT", target: k, headers: map[string]string{"X-Amz-Storage-Class": "GLACIER"}}, "NotImplemented"},
+		{rawRequest{method: "PUT", target: k, headers: map[string]string{"X-Amz-Future": "1"}}, "NotImplemented"},
+		{rawRequest{method: "PUT", target: k, body: "x", headers: map[string]string{"Content-Range": "bytes 1-1/3"}}, "NotImplemented"},
+		{rawRequest{method: "DELETE", target: k, headers: map[string]string{"If-None-Match": "*"}}, "NotImplemented"},
 		{rawRequest{method: "PATCH", target: "/list-users"}, "405"},
 	} {
 		if got := c.send(t, gateway); !strings.Contains(got, "<Code>"+c.code) && !strings.HasPrefix(got, c.code) {

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/rs/zerolog"
@@ -29,8 +30,9 @@ type Backend struct {
 	backend.BackendUnsupported
 	Meter *Meter
 
-	store *store.Store
-	log   zerolog.Logger
+	store     *store.Store
+	log       zerolog.Logger
+	unhealthy atomic.Bool
 }
 
 // NewBackend serves the buckets of a store.
@@ -39,6 +41,20 @@ func NewBackend(s *store.Store, log zerolog.Logger) *Backend {
 }
 
 func (*Backend) String() string { return "Capstan" }
+
+// Health fails or waits if every request would. It logs the first of a series of failures.
+func (be *Backend) Health() error {
+	err := be.store.Registry.Check()
+	if was := be.unhealthy.Swap(err != nil); err != nil && !was {
+		be.log.Error().Err(err).Msg("cannot serve requests: if the cluster refuses the gateway's key, restart it with a valid one")
+	}
+	return err
+}
+
+type requesterKey struct{}
+
+// SetRequester must precede the handling of each request.
+func SetRequester(ctx *fasthttp.RequestCtx, r store.Requester) { ctx.SetUserValue(requesterKey{}, r) }
 
 func text(s *string) string { return strings.Clone(aws.ToString(s)) }
 
@@ -62,7 +78,12 @@ func (be *Backend) open(ctx context.Context, bucket string) (*store.Bucket, erro
 	if err != nil {
 		return nil, err
 	}
-	return be.store.Open(strings.Clone(bucket), user.Creds())
+	b, err := be.store.Open(strings.Clone(bucket), user.Creds())
+	if err != nil {
+		return nil, err
+	}
+	b.Serve(ctx.Value(requesterKey{}).(store.Requester))
+	return b, nil
 }
 
 // in runs op in a bucket as the request's user, and translates its error.

@@ -46,6 +46,13 @@ func (be *Backend) withSource(ctx context.Context, s copySource, op func(*store.
 	})
 }
 
+// copyOf returns a range of r as a body, which the permissions of r go with.
+func copyOf(r *store.Reader, offset, length int64, algorithm string) (store.Body, error) {
+	body, err := summed(io.NewSectionReader(r, offset, length), length, store.Checksum{Algorithm: algorithm})
+	body.Source = r
+	return body, err
+}
+
 // targetCondition reads the headers itself, since the library passes them on only for uploads.
 func targetCondition(ctx context.Context) store.Condition {
 	value := func(name string) *string {
@@ -100,7 +107,7 @@ func copyObject(ctx context.Context, b *store.Bucket, in *s3response.CopyObjectI
 	case r.Size > store.MaxPartBytes:
 		return store.Object{}, s3err.GetCopySourceObjectTooLargeErr(store.MaxPartBytes)
 	}
-	body, err := summed(io.NewSectionReader(r, 0, r.Size), r.Size, store.Checksum{Algorithm: algorithm})
+	body, err := copyOf(r, 0, r.Size, algorithm)
 	if err != nil {
 		return store.Object{}, err
 	}
@@ -121,7 +128,7 @@ func (be *Backend) UploadPartCopy(ctx context.Context, in *s3.UploadPartCopyInpu
 				return err
 			}
 			length = min(length, r.Size-offset) // it counts one too many for a range without an end
-			body, err := summed(io.NewSectionReader(r, offset, length), length, store.Checksum{Algorithm: u.Checksum.Algorithm})
+			body, err := copyOf(r, offset, length, u.Checksum.Algorithm)
 			if err != nil {
 				return err
 			}

@@ -26,6 +26,7 @@ var codes = []struct {
 	{store.ErrPartOrder, s3err.ErrInvalidPartOrder},
 	{store.ErrContended, s3err.ErrSlowDown},
 	{store.ErrShrunk, s3err.ErrSlowDown},
+	{store.ErrSourceChanged, s3err.ErrSlowDown},
 	{fs.ErrClosed, s3err.ErrSlowDown},
 	{syscall.EACCES, s3err.ErrAccessDenied},
 	{syscall.EPERM, s3err.ErrAccessDenied},
@@ -66,6 +67,10 @@ func (be *Backend) s3Error(ctx context.Context, bucket string, err error) error 
 		return badRequest("InvalidArgument", err.Error())
 	case errors.Is(err, store.ErrManyUploads):
 		return badRequest("InvalidRequest", err.Error())
+	case errors.Is(err, store.ErrAbandoned):
+		return badRequest("RequestTimeout", err.Error())
+	case errors.Is(err, store.ErrDirStays):
+		return denied("Access Denied: " + err.Error())
 	case errors.Is(err, syscall.EROFS):
 		return denied("Access Denied: this is a snapshot, or the gateway is read-only")
 	}

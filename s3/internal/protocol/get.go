@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
+	"strconv"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -36,6 +38,9 @@ func (r reading) selectFrom(ctx context.Context, o *store.Object) (s selection, 
 		httpOf(ctx).Response.Header.Set("ETag", *quoted(o.ETag))
 		return s, err
 	}
+	if !rangeHolds(o, string(httpOf(ctx).Request.Header.Peek("If-Range"))) {
+		r.byteRange = ""
+	}
 	partial := true
 	if r.partNumber == nil {
 		s.offset, s.length, partial, err = backend.ParseObjectRange(o.Size, r.byteRange)
@@ -45,13 +50,30 @@ func (r reading) selectFrom(ctx context.Context, o *store.Object) (s selection, 
 	if partial && s.length > 0 {
 		s.contentRange = new(fmt.Sprintf("bytes %d-%d/%d", s.offset, s.offset+s.length-1, o.Size))
 	}
-	if r.checksumMode == types.ChecksumModeEnabled && s.length == o.Size {
+	switch {
+	case r.checksumMode != types.ChecksumModeEnabled:
+	case r.partNumber != nil && len(o.PartSums) > 0:
+		s.checksum = partChecksum(o, int(*r.partNumber))
+	case s.length == o.Size:
 		s.checksum = o.Checksum
 	}
 	if len(o.Tags) > 0 {
 		s.tagCount = new(int32(len(o.Tags)))
 	}
 	return s, err
+}
+
+// rangeHolds evaluates If-Range, with which a client resumes a download.
+func rangeHolds(o *store.Object, ifRange string) bool {
+	return ifRange == "" || ifRange == *quoted(o.ETag) || ifRange == o.Modified.Format(http.TimeFormat)
+}
+
+// partChecksum returns the zero value unless it was kept.
+func partChecksum(o *store.Object, number int) store.Checksum {
+	if number < 1 || number > len(o.PartSums) {
+		return store.Checksum{}
+	}
+	return store.Checksum{Algorithm: o.Checksum.Algorithm, Type: o.Checksum.Type, Value: o.PartSums[number-1]}
 }
 
 // selectPart takes an object without parts for its own first part.
@@ -138,7 +160,7 @@ func (be *Backend) GetObject(ctx context.Context, in *s3.GetObjectInput) (*s3.Ge
 	return out, nil
 }
 
-// GetObjectAttributes describes an object, without its parts.
+// GetObjectAttributes describes an object, with a page of its parts.
 func (be *Backend) GetObjectAttributes(ctx context.Context, in *s3.GetObjectAttributesInput) (out s3response.GetObjectAttributesResponse, _ error) {
 	o, err := be.head(ctx, in.Bucket, in.Key, in.VersionId)
 	if err != nil {
@@ -149,5 +171,33 @@ func (be *Backend) GetObjectAttributes(ctx context.Context, in *s3.GetObjectAttr
 		out.Checksum = &types.Checksum{}
 		out.Checksum.ChecksumType = show(out.Checksum, o.Checksum)
 	}
+	if len(o.Parts) == 0 {
+		return out, nil
+	}
+	after, err := strconv.Atoi(cmp.Or(text(in.PartNumberMarker), "0"))
+	if err != nil || after < 0 || in.MaxParts == nil {
+		return out, badRequest("InvalidArgument", "x-amz-part-number-marker and x-amz-max-parts must be numbers from 0 up.")
+	}
+	page, count := pageOfParts(o, after, int(*in.MaxParts))
+	out.ObjectParts = &page
+	httpOf(ctx).SetUserValue(partsCountKey{}, count)
 	return out, nil
+}
+
+func pageOfParts(o *store.Object, after, limit int) (page s3response.ObjectParts, count int) {
+	page = s3response.ObjectParts{PartNumberMarker: after, MaxParts: limit}
+	for _, run := range o.Parts {
+		for range run.Count {
+			count++
+			if count <= after || len(page.Parts) == limit {
+				continue
+			}
+			part := types.ObjectPart{PartNumber: new(int32(count)), Size: &run.Size}
+			show(&part, partChecksum(o, count))
+			page.Parts = append(page.Parts, part)
+			page.NextPartNumberMarker = count
+		}
+	}
+	page.IsTruncated = count-after > limit
+	return page, count
 }

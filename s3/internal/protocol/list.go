@@ -13,6 +13,7 @@ import (
 	"github.com/versity/versitygw/backend"
 	"github.com/versity/versitygw/s3response"
 
+	"github.com/capstan-fs/capstan/internal/app/s3/registry"
 	"github.com/capstan-fs/capstan/internal/app/s3/store"
 )
 
@@ -37,15 +38,40 @@ func (e encoding) of(name string) string {
 
 func (e encoding) optional(name string) *string { return backend.GetPtrFromString(e.of(name)) }
 
-func (be *Backend) list(ctx context.Context, bucket string, q store.Query) (page store.Page, err error) {
-	err = be.in(ctx, bucket, func(b *store.Bucket) error {
-		page, err = b.List(q)
-		return err
-	})
-	return page, err
+// echoed returns nil unless the request has that parameter, which may be empty.
+func echoed(ctx context.Context, parameter, value string) *string {
+	if !httpOf(ctx).QueryArgs().Has(parameter) {
+		return nil
+	}
+	return &value
 }
 
-func (e encoding) rows(page store.Page, withOwner bool) (objects []s3response.Object, prefixes []types.CommonPrefix) {
+// listing is a page for one user.
+type listing struct {
+	store.Page
+	user registry.User
+}
+
+func (be *Backend) list(ctx context.Context, bucket string, q store.Query, list func(*store.Bucket, store.Query) (store.Page, error)) (l listing, err error) {
+	err = be.in(ctx, bucket, func(b *store.Bucket) error {
+		if l.user, err = be.userOf(ctx); err != nil {
+			return err
+		}
+		l.Page, err = list(b, q)
+		return err
+	})
+	return l, err
+}
+
+// ownerFor knows only the name of the user who asks. The gateway's host need not know any.
+func ownerFor(user registry.User, uid uint32) s3response.Owner {
+	if uid == user.UID {
+		return s3response.Owner{ID: ownerID(uid), DisplayName: user.Name}
+	}
+	return s3response.Owner{ID: ownerID(uid), DisplayName: ownerID(uid)}
+}
+
+func (e encoding) rows(page listing, withOwner bool) (objects []s3response.Object, prefixes []types.CommonPrefix) {
 	objects = make([]s3response.Object, 0, len(page.Objects))
 	for i := range page.Objects {
 		o := &page.Objects[i]
@@ -55,7 +81,8 @@ func (e encoding) rows(page store.Page, withOwner bool) (objects []s3response.Ob
 			row.ChecksumAlgorithm = []types.ChecksumAlgorithm{types.ChecksumAlgorithm(o.Checksum.Algorithm)}
 		}
 		if withOwner {
-			row.Owner = &types.Owner{ID: new(ownerID(o.UID))}
+			owner := ownerFor(page.user, o.UID)
+			row.Owner = &types.Owner{ID: &owner.ID, DisplayName: &owner.DisplayName}
 		}
 		objects = append(objects, row)
 	}
@@ -68,10 +95,10 @@ func (e encoding) rows(page store.Page, withOwner bool) (objects []s3response.Ob
 // ListObjects returns a page.
 func (be *Backend) ListObjects(ctx context.Context, in *s3.ListObjectsInput) (s3response.ListObjectsResult, error) {
 	q := store.Query{Prefix: text(in.Prefix), Delimiter: text(in.Delimiter), After: text(in.Marker), Max: int(*in.MaxKeys)}
-	page, err := be.list(ctx, *in.Bucket, q)
+	page, err := be.list(ctx, *in.Bucket, q, (*store.Bucket).ListByMarker)
 	e := encodingOf(ctx)
-	out := s3response.ListObjectsResult{Name: in.Bucket, Prefix: e.optional(q.Prefix), Delimiter: e.optional(q.Delimiter),
-		Marker: e.optional(q.After), MaxKeys: in.MaxKeys, IsTruncated: &page.Truncated, EncodingType: types.EncodingType(e)}
+	out := s3response.ListObjectsResult{Name: in.Bucket, Prefix: new(e.of(q.Prefix)), Delimiter: e.optional(q.Delimiter),
+		Marker: new(e.of(q.After)), MaxKeys: in.MaxKeys, IsTruncated: &page.Truncated, EncodingType: types.EncodingType(e)}
 	out.Contents, out.CommonPrefixes = e.rows(page, true)
 	if page.Truncated {
 		out.NextMarker = e.optional(page.Last)
@@ -86,15 +113,16 @@ func (be *Backend) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input)
 	if token := text(in.ContinuationToken); token != "" && !resume(&q, token) {
 		return s3response.ListObjectsV2Result{}, badRequest("InvalidArgument", "The continuation token provided is incorrect")
 	}
-	page, err := be.list(ctx, *in.Bucket, q)
+	page, err := be.list(ctx, *in.Bucket, q, (*store.Bucket).List)
 	e := encodingOf(ctx)
-	out := s3response.ListObjectsV2Result{Name: in.Bucket, Prefix: e.optional(q.Prefix), Delimiter: e.optional(q.Delimiter),
-		StartAfter: e.optional(text(in.StartAfter)), ContinuationToken: backend.GetPtrFromString(text(in.ContinuationToken)),
-		MaxKeys: in.MaxKeys, IsTruncated: &page.Truncated, EncodingType: types.EncodingType(e),
+	out := s3response.ListObjectsV2Result{Name: in.Bucket, Prefix: new(e.of(q.Prefix)), Delimiter: e.optional(q.Delimiter),
+		StartAfter:        echoed(ctx, "start-after", e.of(text(in.StartAfter))),
+		ContinuationToken: echoed(ctx, "continuation-token", text(in.ContinuationToken)),
+		MaxKeys:           in.MaxKeys, IsTruncated: &page.Truncated, EncodingType: types.EncodingType(e),
 		KeyCount: new(int32(len(page.Objects) + len(page.Prefixes)))}
 	out.Contents, out.CommonPrefixes = e.rows(page, aws.ToBool(in.FetchOwner))
 	if page.Truncated {
-		out.NextContinuationToken = new(tokenAfter(page))
+		out.NextContinuationToken = new(tokenAfter(page.Page))
 	}
 	return out, err
 }
@@ -115,20 +143,38 @@ func resume(q *store.Query, token string) (valid bool) {
 	return err == nil
 }
 
-// ListMultipartUploads returns a page of the user's own uploads.
+// ListMultipartUploads returns a page of the uploads that the user has begun or pays for.
 func (be *Backend) ListMultipartUploads(ctx context.Context, in *s3.ListMultipartUploadsInput) (s3response.ListMultipartUploadsResult, error) {
 	out := s3response.ListMultipartUploadsResult{Bucket: *in.Bucket, Prefix: *in.Prefix, Delimiter: *in.Delimiter,
 		KeyMarker: *in.KeyMarker, UploadIDMarker: *in.UploadIdMarker, MaxUploads: int(*in.MaxUploads)}
 	err := be.in(ctx, *in.Bucket, func(b *store.Bucket) error {
+		user, err := be.userOf(ctx)
+		if err != nil {
+			return err
+		}
 		uploads, err := b.Uploads()
-		fillUploads(&out, uploads)
+		fillUploads(&out, uploads, user)
+		encodingOf(ctx).applyTo(&out)
 		return err
 	})
 	return out, err
 }
 
+func (e encoding) applyTo(out *s3response.ListMultipartUploadsResult) {
+	out.EncodingType = string(e)
+	for _, name := range []*string{&out.Prefix, &out.Delimiter, &out.KeyMarker, &out.NextKeyMarker} {
+		*name = e.of(*name)
+	}
+	for i, u := range out.Uploads {
+		out.Uploads[i].Key = e.of(u.Key)
+	}
+	for i, common := range out.CommonPrefixes {
+		out.CommonPrefixes[i].Prefix = e.of(common.Prefix)
+	}
+}
+
 // fillUploads does not need the upload of the marker to exist: clients abort uploads while they list.
-func fillUploads(out *s3response.ListMultipartUploadsResult, uploads []store.UploadInfo) {
+func fillUploads(out *s3response.ListMultipartUploadsResult, uploads []store.UploadInfo, user registry.User) {
 	lastKey, lastID := out.KeyMarker, out.UploadIDMarker
 	for _, u := range uploads {
 		rest, matches := strings.CutPrefix(u.Key, out.Prefix)
@@ -149,7 +195,9 @@ func fillUploads(out *s3response.ListMultipartUploadsResult, uploads []store.Upl
 			out.CommonPrefixes = append(out.CommonPrefixes, s3response.CommonPrefix{Prefix: key})
 			continue
 		}
+		owner := ownerFor(user, u.UID)
 		out.Uploads = append(out.Uploads, s3response.Upload{Key: key, UploadID: id, Initiated: u.Initiated, StorageClass: types.StorageClassStandard,
+			Owner: owner, Initiator: s3response.Initiator(owner),
 			ChecksumAlgorithm: types.ChecksumAlgorithm(u.Checksum.Algorithm), ChecksumType: types.ChecksumType(u.Checksum.Type)})
 	}
 }

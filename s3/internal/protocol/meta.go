@@ -20,7 +20,13 @@ var keptHeaders = []string{"Content-Type", "Content-Encoding", "Content-Disposit
 
 // metaOf returns what a request says about its object.
 func metaOf(ctx context.Context, user map[string]string) store.Meta {
-	meta := store.Meta{Headers: map[string]string{}, User: user}
+	meta := store.Meta{Headers: map[string]string{}, User: map[string]string{}}
+	for raw, value := range httpOf(ctx).QueryArgs().All() { // of a presigned URL
+		if name, isMeta := strings.CutPrefix(strings.ToLower(string(raw)), "x-amz-meta-"); isMeta {
+			meta.User[name] = string(value)
+		}
+	}
+	maps.Copy(meta.User, user)
 	for _, name := range keptHeaders {
 		value := string(httpOf(ctx).Request.Header.Peek(name))
 		if name == "Content-Encoding" { // aws-chunked is that of the request only

@@ -65,10 +65,10 @@ func (c *Cluster) Dev(verb string, args ...string) (string, error) {
 }
 
 // Mount starts a new mount.
-func (c *Cluster) Mount() (string, error) {
+func (c *Cluster) Mount(flags ...string) (string, error) {
 	point, err := os.MkdirTemp(c.Dir, "mnt")
 	if err == nil {
-		_, err = c.Capstan("mount", point)
+		_, err = c.Capstan(append([]string{"mount", point}, flags...)...)
 	}
 	if err == nil {
 		c.mounts = append(c.mounts, point)
@@ -83,9 +83,13 @@ func (c *Cluster) Unmount(point string) error {
 	return err
 }
 
-// Key creates an access key for a user with a group of the same number.
-func (c *Cluster) Key(uid int) (key registry.Key, _ error) {
-	out, err := c.Capstan("s3", "key", "create", "--json", "--user", fmt.Sprint(uid), "--groups", fmt.Sprint(uid))
+// Key creates an access key for a user whose primary group has the same number.
+func (c *Cluster) Key(uid int, otherGroups ...int) (key registry.Key, _ error) {
+	groups := fmt.Sprint(uid)
+	for _, gid := range otherGroups {
+		groups += fmt.Sprint(",", gid)
+	}
+	out, err := c.Capstan("s3", "key", "create", "--json", "--user", fmt.Sprint(uid), "--groups", groups)
 	if err != nil {
 		return key, err
 	}

@@ -41,24 +41,18 @@ func Listen(addr, certFile, keyFile string, log zerolog.Logger) (*Listener, erro
 
 // Accept returns the next connection.
 func (l *Listener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
+	tcp, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	conn, err := newClientConn(tcp.(*net.TCPConn))
 	switch {
 	case err != nil:
 		return nil, err
 	case l.tls != nil:
-		return tls.Server(progressing{conn}, l.tls), nil
+		return tls.Server(conn, l.tls), nil
 	}
-	return progressing{conn}, nil
-}
-
-// progressing ends a response that its client has stopped reading, since that keeps a file open.
-type progressing struct{ net.Conn }
-
-func (c progressing) Write(p []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(p)
+	return conn, nil
 }
 
 const certificateRefresh = 10 * time.Second

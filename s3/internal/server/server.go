@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"net"
 	"reflect"
 	"time"
 
@@ -26,20 +25,24 @@ const (
 	stallTimeout  = time.Minute // without progress of a body, either way
 	idleTimeout   = 2 * time.Minute
 	stopTimeout   = 15 * time.Second
-
-	// HealthPath answers without a signature. No bucket can have its name.
-	HealthPath = "/_health"
 )
 
 // Server is one gateway's HTTP server.
 type Server struct{ app *fiber.App }
 
+// Backend serves the requests.
+type Backend interface {
+	backend.Backend
+	// Health fails or waits if every request would.
+	Health() error
+}
+
 // New assembles a server.
-func New(be backend.Backend, accounts auth.IAMService, meter metrics.Manager, region string) (*Server, error) {
+func New(be Backend, accounts auth.IAMService, meter metrics.Manager, region string) (*Server, error) {
 	root := middlewares.RootUserConfig{Access: rand.Text(), Secret: rand.Text()} // the library needs one; nobody learns it
 	api, err := s3api.New(be, root, region, accounts, nil, nil, nil, meter,
-		s3api.WithQuiet(), s3api.WithKeepAlive(), s3api.WithDisableACL(), s3api.WithHealth(HealthPath),
-		s3api.WithConcurrencyLimiter(maxConnections, maxRequests), s3api.WithMiddleware("/", gate(meter)))
+		s3api.WithQuiet(), s3api.WithKeepAlive(), s3api.WithDisableACL(),
+		s3api.WithConcurrencyLimiter(maxConnections, maxRequests), s3api.WithMiddleware("/", gate(meter, region)))
 	if err != nil {
 		return nil, err
 	}
@@ -48,6 +51,8 @@ func New(be backend.Backend, accounts auth.IAMService, meter metrics.Manager, re
 		return nil, err
 	}
 	http := app.Server()
+	http.HeaderReceived = deferExpect
+	http.Handler = exchange((&health{check: be.Health}).before(http.Handler))
 	http.Name = "Capstan"
 	http.ReadTimeout, http.IdleTimeout = headerTimeout, idleTimeout
 	http.DisablePreParseMultipartForm = true // it would store any form in /tmp before a signature is checked
@@ -64,7 +69,7 @@ func appOf(api *s3api.S3ApiServer) (*fiber.App, error) {
 }
 
 // Serve serves until ctx ends, and then gives the requests in progress some time.
-func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+func (s *Server) Serve(ctx context.Context, l *Listener) error {
 	ended := make(chan error, 1)
 	go func() { ended <- s.app.Listener(l, fiber.ListenConfig{DisableStartupMessage: true}) }()
 	select {

@@ -46,6 +46,15 @@ func Open(s *vfs.Session) (*Registry, error) {
 	return r, nil
 }
 
+// Check fails or waits if keys and buckets cannot be looked up, as every request would.
+func (r *Registry) Check() error {
+	if _, err := r.keys.Len(); err != nil {
+		return err
+	}
+	_, err := r.buckets.Len()
+	return err
+}
+
 // in runs op as root in a directory of the registry.
 func (r *Registry) in(path []string, create bool, op func(*vfs.Call, *vfs.Node) error) error {
 	c, err := r.session.BeginAs("s3 registry", perm.Assumed(0, 0))

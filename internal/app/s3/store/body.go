@@ -22,7 +22,11 @@ type Body struct {
 	Reader   io.Reader
 	Size     int64
 	Checksum func() Checksum // called after the end; may be nil
+	Source   *Reader         // the object of which the data is a copy, or nil
 }
+
+// isSmall reports whether receive reads and verifies all of the body.
+func (body Body) isSmall() bool { return body.Size < chunkBytes }
 
 // intake reads a body in chunks, one ahead of the writes.
 type intake struct {
@@ -34,8 +38,11 @@ type intake struct {
 	ended bool
 }
 
-// receive reads the first chunk. So a small body is verified before anything changes.
-func receive(body Body) (*intake, error) {
+// receive reads the first chunk. The client may wait for this before it sends any, so checks come first.
+func (b *Bucket) receive(body Body) (*intake, error) {
+	if body.Source != nil {
+		b.requester.KeepWaiting()
+	}
 	in := &intake{body: body, md5: md5.New(), buf: chunks.Get().(*[chunkBytes]byte)}
 	if err := in.next(); err != nil {
 		in.close()
@@ -74,6 +81,9 @@ func (in *intake) writeTo(b *Bucket, f *client.File, off uint64) error {
 		}
 		off += uint64(len(in.chunk))
 		if err := in.next(); err != nil {
+			return err
+		}
+		if err := b.stillWanted(); err != nil {
 			return err
 		}
 	}

@@ -16,6 +16,9 @@ import (
 // maxRuns bounds an object's record. With more, it is served as a single part.
 const maxRuns = 256
 
+// maxPartSumBytes bounds the checksums of the parts in an object's record. With more, it keeps none.
+const maxPartSumBytes = 8 << 10
+
 // PartRef names a part in a completion.
 type PartRef struct {
 	Number int32
@@ -55,7 +58,7 @@ func (b *Bucket) Complete(req Completion) (Object, error) {
 	}
 	if err == nil {
 		defer data.close()
-		err = data.lock(0, 0)
+		err = u.awaitTurn(data)
 	}
 	if err == nil {
 		err = u.stillStaged(data)
@@ -77,6 +80,15 @@ func (b *Bucket) Complete(req Completion) (Object, error) {
 		b.store.warnIf(u.Abort(), u.UploadInfo)
 	}
 	return o, nil
+}
+
+// awaitTurn waits for another completion of the upload to end.
+func (u *Upload) awaitTurn(data *locker) error {
+	if locked, err := data.lockWithin(0, 0, 0); locked || err != nil {
+		return err
+	}
+	u.b.requester.KeepWaiting()
+	return data.lock(0, 0)
 }
 
 func (u *Upload) complete(data *locker, req Completion) (Object, error) {
@@ -101,6 +113,7 @@ func (u *Upload) complete(data *locker, req Completion) (Object, error) {
 	if err := u.b.attempt(func(b *Bucket) error { return b.mayPut(u.key, req.Condition) }); err != nil {
 		return Object{}, err
 	}
+	u.b.requester.KeepWaiting()
 	d := &draft{b: u.b, file: data.file, dir: u.staging.Ino, name: dataName}
 	if !quiet || !fitsInPlace(staged, chosen) {
 		if d, err = u.b.newDraft(u.staging, true); err != nil {
@@ -115,11 +128,26 @@ func (u *Upload) complete(data *locker, req Completion) (Object, error) {
 	if err != nil {
 		return Object{}, noUpload(err)
 	}
-	if err := u.b.publish(d, u.key, req.Condition); err != nil {
-		u.b.prune(u.key.dirs)
-		return Object{}, err
+	return o, u.publish(d, chosen, req.Condition)
+}
+
+func (u *Upload) publish(d *draft, chosen []stagedPart, cond Condition) error {
+	for _, p := range chosen {
+		if p.Source != nil {
+			d.sources = append(d.sources, *p.Source)
+		}
 	}
-	return o, nil
+	d.sources = slices.Compact(d.sources)
+	failure := u.b.publish(d, u.key, cond)
+	if failure == nil {
+		return nil
+	}
+	u.b.unmake(u.key.dirs)
+	// After some failures the file has its key all the same, and must stay protected.
+	if n, err := u.file(u.b.c, dataName); err == nil && n != nil && n.Ino == d.file.Ino() {
+		return errors.Join(failure, d.unprotect())
+	}
+	return failure
 }
 
 // choose returns the parts that refs name. staged is sorted.
@@ -165,12 +193,23 @@ func (u *Upload) recordFor(chosen []stagedPart, req Completion) (record, error) 
 	r.Content.ETag = fmt.Sprintf("%x-%d", digests.Sum(nil), len(chosen))
 	if len(runs) <= maxRuns {
 		r.Content.Parts = runs
+		r.Content.PartSums = u.partSums(parts)
 	}
 	var err error
 	if req.Checksum != nil {
 		r.Content.Checksum, err = req.Checksum(u.UploadInfo, parts)
 	}
 	return r, err
+}
+
+func (u *Upload) partSums(parts []Part) (values []string) {
+	if u.Checksum.Algorithm == "" || len(parts)*len(parts[0].Checksum.Value) > maxPartSumBytes {
+		return nil
+	}
+	for _, p := range parts {
+		values = append(values, p.Checksum.Value)
+	}
+	return values
 }
 
 // fitsInPlace reports whether every part that is in a slot is where the object needs it. Then the data
@@ -235,8 +274,12 @@ func (u *Upload) copyOwnFile(to *client.File, toOffset uint64, p stagedPart) err
 
 func (u *Upload) copy(to *client.File, toOffset uint64, from *client.File, fromOffset uint64, p Part) error {
 	c := u.b.c
+	const pieceBytes = 64 << 20
 	for done := uint64(0); done < uint64(p.Size); {
-		n, err := c.Client.CopyRange(c.K, from, fromOffset+done, to, toOffset+done, uint64(p.Size)-done)
+		if err := u.b.stillWanted(); err != nil {
+			return err
+		}
+		n, err := c.Client.CopyRange(c.K, from, fromOffset+done, to, toOffset+done, min(uint64(p.Size)-done, pieceBytes))
 		u.b.store.copiedBytes.Add(n)
 		switch {
 		case err != nil:

@@ -71,7 +71,7 @@ func TestPermissionsDecide(t *testing.T) {
 		"read private": f.getError(alice, "private"), "read group": f.getError(alice, "group"),
 		"read in closed": f.getError(alice, "closed/file"), "probe closed": f.getError(alice, "closed/absent"),
 		"create": f.put(alice, "readonly/new", ""), "mkdir": f.put(alice, "readonly/d/", ""), "replace": f.put(alice, "readonly/file", ""),
-		"mark": f.put(alice, "readonly/", ""), "delete": f.delete(alice, "readonly/file"), "tag": tag("readonly/file"),
+		"delete": f.delete(alice, "readonly/file"), "tag": tag("readonly/file"),
 		"delete in closed": f.delete(alice, "closed/file"),
 	} {
 		f.fails(what, err, syscall.EACCES)

@@ -1,9 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"syscall"
 )
+
+// errNothingToDelete is a success that leaves the directories of the key alone.
+var errNothingToDelete = errors.New("the key has no object")
 
 // Deletion is one key to delete.
 type Deletion struct {
@@ -30,6 +34,9 @@ func (b *Bucket) delete(d Deletion) error {
 		}
 		return b.unlink(k, d.Condition)
 	})
+	if errors.Is(err, errNothingToDelete) {
+		return nil
+	}
 	if err == nil {
 		b.prune(k.dirs)
 	}
@@ -52,9 +59,10 @@ func (b *Bucket) unlink(k key, cond Condition) error {
 		return err
 	}
 	name, err := b.expect(dir, k.name, checked, cond)
-	if err == nil {
-		err = b.c.Client.RemoveIf(b.c.K, name, false)
+	if err != nil {
+		return err
 	}
+	err = b.remove(name, false)
 	if errors.Is(err, syscall.EISDIR) {
 		return errRaced
 	}
@@ -67,7 +75,7 @@ func absent(err error, cond Condition) error {
 	case err != nil && !errors.Is(err, ErrParentIsFile):
 		return err
 	case cond != nil:
-		return cond(nil)
+		return cmp.Or(cond(nil), errNothingToDelete)
 	}
-	return nil
+	return errNothingToDelete
 }

@@ -1,19 +1,12 @@
 package store
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
-	"fmt"
-	"strings"
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // descend returns the deepest of dirs that exists, which the user may search, and the names below it.
@@ -44,33 +37,27 @@ func (b *Bucket) descend(dirs []string) (dir *vfs.Node, missing []string, err er
 // makeDirs returns the last of dirs, and makes those that are missing.
 func (b *Bucket) makeDirs(dirs []string) (*vfs.Node, error) {
 	dir, missing, err := b.descend(dirs)
-	for i := 0; err == nil && i < len(missing); i++ {
-		dir, err = b.makeDir(dir, missing[i])
-	}
-	return dir, err
-}
-
-func (b *Bucket) makeDir(parent *vfs.Node, name string) (*vfs.Node, error) {
-	dir, err := b.mkdir(parent, name, 0o777)
 	if err != nil {
 		return nil, err
 	}
-	d, err := b.c.Client.Describe(b.c.K, dir.Ino)
-	if err != nil {
-		return nil, err
+	for _, name := range missing {
+		if dir, err = b.mkdir(dir, name, 0o777); err != nil {
+			return nil, err
+		}
+		b.made[dir.Ino] = true
 	}
-	err = setXattr(b, dir.Ino, objectXattr, record{Made: fingerprint(d)}, unix.XATTR_CREATE)
-	if errors.Is(err, syscall.EEXIST) { // it has been uploaded as a key meanwhile
-		return dir, nil
-	}
-	return dir, raced(err)
+	return dir, nil
 }
 
 func (b *Bucket) mkdir(parent *vfs.Node, name string, mode uint32) (*vfs.Node, error) {
 	if err := b.mayChange(parent); err != nil {
 		return nil, err
 	}
-	e, err := b.c.Client.Mknod(b.c.K, parent.Ino, name, client.Make{Mode: syscall.S_IFDIR | mode, Umask: b.c.Umask})
+	var e client.Entry
+	err := b.store.dirs.change(parent.Ino, name, func() (err error) {
+		e, err = b.c.Client.Mknod(b.c.K, parent.Ino, name, client.Make{Mode: syscall.S_IFDIR | mode, Umask: b.umask})
+		return err
+	})
 	b.c.Hold(e)
 	if errors.Is(err, syscall.EEXIST) {
 		return nil, errRaced
@@ -83,66 +70,6 @@ func (b *Bucket) mkdir(parent *vfs.Node, name string, mode uint32) (*vfs.Node, e
 		return nil, errRaced
 	}
 	return dir, raced(err)
-}
-
-// fingerprint changes when somebody gives a directory permissions or xattrs of its own.
-func fingerprint(d client.Description) string {
-	text := fmt.Appendf(nil, "%o %d %d", d.Mode, d.UID, d.GID)
-	for _, kv := range d.Xattrs {
-		if !strings.HasPrefix(kv.Key, objectXattr) {
-			text = fmt.Appendf(text, " %q=%q", kv.Key, kv.Val)
-		}
-	}
-	sum := sha256.Sum256(text)
-	return hex.EncodeToString(sum[:8])
-}
-
-// prune removes those of dirs that the gateway made and that are empty, the deepest first. In S3 a
-// prefix ends with its last object.
-func (b *Bucket) prune(dirs []string) {
-	for gone := true; gone && len(dirs) > 0; dirs = dirs[:len(dirs)-1] {
-		err := b.attempt(func(b *Bucket) (err error) {
-			gone, err = b.pruneLast(dirs)
-			return err
-		})
-		stays := errors.Is(err, syscall.ENOTEMPTY) || errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EACCES) ||
-			errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EROFS) || errors.Is(err, ErrParentIsFile)
-		if err != nil && !stays {
-			b.store.log.Warn().Err(err).Str("bucket", b.name).Strs("path", dirs).Msg("cannot remove an empty directory")
-		}
-	}
-}
-
-func (b *Bucket) pruneLast(dirs []string) (gone bool, _ error) {
-	parent, dir, err := b.entry(dirs[:len(dirs)-1], dirs[len(dirs)-1])
-	if dir == nil || !dir.IsDir() {
-		return dir == nil && err == nil, err
-	}
-	if unused, err := b.unused(dir); !unused {
-		return false, err
-	}
-	unlock, err := b.lockMarker(dir)
-	if err != nil {
-		return false, err
-	}
-	defer unlock()
-	if unused, err := b.unused(dir); !unused {
-		return false, err
-	}
-	if limit, _, err := b.c.Client.Quota(b.c.K, dir.Ino); err != nil || limit != (wire.QuotaAmount{}) {
-		return false, err
-	}
-	err = b.rmdir(parent, dirs[len(dirs)-1], dir)
-	return err == nil, err
-}
-
-func (b *Bucket) unused(dir *vfs.Node) (bool, error) {
-	d, err := b.c.Client.Describe(b.c.K, dir.Ino)
-	if err != nil || d.Size > 0 {
-		return false, err
-	}
-	r := recordOf(d)
-	return !r.Marker && r.Made == fingerprint(d), nil
 }
 
 // entry looks a name up without following it. n is nil if nothing is there.
@@ -162,7 +89,14 @@ func (b *Bucket) rmdir(parent *vfs.Node, name string, dir *vfs.Node) error {
 	if err := b.c.MayRemove(parent.Ino, dir.Ino); err != nil {
 		return err
 	}
-	return raced(b.c.Client.RemoveIf(b.c.K, client.ExpectedName{Dir: parent.Ino, Name: name, Ino: &dir.Ino}, true))
+	if err := b.checkNoSettings(name, dir.Ino); err != nil {
+		return err
+	}
+	return raced(b.remove(client.ExpectedName{Dir: parent.Ino, Name: name, Ino: &dir.Ino}, true))
+}
+
+func (b *Bucket) remove(name client.ExpectedName, isDir bool) error {
+	return b.store.dirs.change(name.Dir, name.Name, func() error { return b.c.Client.RemoveIf(b.c.K, name, isDir) })
 }
 
 // lockMarker orders the changes of whether a directory is a key. Without it, prune could remove one

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,6 +22,9 @@ type draft struct {
 	file *client.File
 	dir  wire.Ino
 	name string // empty while it has no temporary name
+
+	sources []audience // of the files that its data was copied from
+	fresh   *perm.File // its permissions before protect
 }
 
 // newDraft creates the file in dir, whose default ACL, group, layout and quotas then apply. One
@@ -34,9 +38,9 @@ func (b *Bucket) newDraft(dir *vfs.Node, named bool) (*draft, error) {
 	var err error
 	if named {
 		d.name = TempPrefix + newID()
-		e, d.file, err = b.c.Client.Create(b.c.K, dir.Ino, d.name, fileMode, b.c.Umask, createFlags)
+		e, d.file, err = b.c.Client.Create(b.c.K, dir.Ino, d.name, fileMode, b.umask, createFlags)
 	} else {
-		e, d.file, err = b.c.Client.Tmpfile(b.c.K, dir.Ino, fileMode, b.c.Umask, syscall.O_RDWR)
+		e, d.file, err = b.c.Client.Tmpfile(b.c.K, dir.Ino, fileMode, b.umask, syscall.O_RDWR)
 	}
 	b.c.Hold(e)
 	if err != nil {
@@ -44,6 +48,14 @@ func (b *Bucket) newDraft(dir *vfs.Node, named bool) (*draft, error) {
 	}
 	d.file.Direct = true
 	return d, nil
+}
+
+// reserve lets the quotas refuse a large body before it is sent.
+func (d *draft) reserve(body Body) error {
+	if body.isSmall() {
+		return nil
+	}
+	return d.b.c.Client.Fallocate(d.b.c.K, d.file, 0, uint64(body.Size), 0)
 }
 
 // close removes the draft unless it has been moved.
@@ -95,36 +107,35 @@ func (d *draft) moveTo(to client.ExpectedName) error {
 	if c.Client.Life() != d.b.life { // an eviction may have cost the request a lock or a change
 		return client.ErrLost
 	}
+	if d.name == "" && to.Ino != nil && *to.Ino == 0 {
+		return d.link(to.Dir, to.Name)
+	}
 	if d.name == "" {
 		name := TempPrefix + newID()
-		e, err := c.Client.Link(c.K, d.file.Ino(), to.Dir, name)
-		c.Hold(e)
-		if err != nil {
-			return raced(err)
+		if err := d.link(to.Dir, name); err != nil {
+			return err
 		}
 		c.Client.Retain(to.Dir)
 		c.Hold(client.Entry{Ino: to.Dir})
 		d.dir, d.name = to.Dir, name
 	}
-	if err := c.Client.RenameIf(c.K, d.place(), to); err != nil {
+	rename := func() error { return c.Client.RenameIf(c.K, d.place(), to) }
+	if err := d.b.store.dirs.change(to.Dir, to.Name, rename); err != nil {
 		return raced(err)
 	}
 	d.name = ""
 	return nil
 }
 
-// keepPrivate takes the rights from group and others that they lack on the file that the draft replaces.
-func (d *draft) keepPrivate(old *vfs.Node) error {
+func (d *draft) link(dir wire.Ino, name string) error {
 	c := d.b.c
-	was, err := c.Permissions(old.Ino)
-	if err != nil {
+	err := d.b.store.dirs.change(dir, name, func() error {
+		e, err := c.Client.Link(c.K, d.file.Ino(), dir, name)
+		c.Hold(e)
 		return err
+	})
+	if errors.Is(err, syscall.EEXIST) {
+		return errRaced
 	}
-	is, err := c.Permissions(d.file.Ino())
-	excess := is.Mode &^ was.Mode & 0o077
-	if err != nil || excess == 0 {
-		return err
-	}
-	_, err = c.Client.Setattr(c.K, d.file.Ino(), client.SetAttr{Set: wire.SetMode, Attr: wire.SetAttr{Mode: is.Mode & 0o777 &^ excess}})
-	return err
+	return raced(err)
 }

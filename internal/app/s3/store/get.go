@@ -13,6 +13,9 @@ import (
 // ErrShrunk ends a read of a file that was truncated after it was opened.
 var ErrShrunk = errors.New("the file was truncated while it was read")
 
+// ErrSourceChanged ends a copy whose metadata might not describe its data.
+var ErrSourceChanged = errors.New("the file was changed while it was copied")
+
 // Reader is an open object. An upload that replaces the object does not disturb it.
 type Reader struct {
 	Object
@@ -75,6 +78,18 @@ func (r *Reader) ReadAt(p []byte, off int64) (total int, err error) {
 		return total, io.EOF
 	}
 	return total, nil
+}
+
+// checkMetaHolds follows a copy of the object.
+func (r *Reader) checkMetaHolds() error {
+	if r.file == nil || len(r.Headers)+len(r.User) == 0 {
+		return nil
+	}
+	d, err := r.b.c.Client.Describe(r.b.c.K, r.file.Ino())
+	if err == nil && contentsOf(d) != r.contents {
+		return ErrSourceChanged
+	}
+	return err
 }
 
 // Close releases the file.

@@ -18,7 +18,7 @@ type Query struct {
 	Began             Moment // of the previous page, if there is one
 }
 
-// Moment is when a listing began. It means something only to the store that it names.
+// Moment is when a listing began. Other stores than the one that it names know only that it is past.
 type Moment struct {
 	Store string
 	Clock uint64
@@ -54,6 +54,7 @@ type lister struct {
 	Query
 	b       *Bucket
 	from    string // no key before this is wanted any more
+	since   uint64 // Began, on the clock of this store
 	rows    []row
 	pending []row // not yet described
 }
@@ -61,10 +62,10 @@ type lister struct {
 // List returns a page. It reads the directories that the page's keys are in, unless they are cached,
 // and describes only those keys.
 func (b *Bucket) List(q Query) (Page, error) {
-	if q.Began.Store != b.store.id {
+	if q.Began.Store == "" {
 		q.Began = Moment{b.store.id, b.store.dirs.clock.Add(1)}
 	}
-	l := &lister{Query: q, b: b, from: q.Prefix}
+	l := &lister{Query: q, b: b, from: q.Prefix, since: b.store.clockAt(q.Began)}
 	if q.After != "" {
 		l.from = max(l.from, q.After+"\x00")
 	}
@@ -122,6 +123,9 @@ func (l *lister) walk(dir *vfs.Node, base string) error {
 	} else if err != nil {
 		return err
 	}
+	if err := l.b.stillWanted(); err != nil {
+		return err
+	}
 	var names *window
 	for {
 		start, inside := startIn(base, l.from)
@@ -132,7 +136,7 @@ func (l *lister) walk(dir *vfs.Node, base string) error {
 		if !known {
 			var err error
 			hidden := func(name string) { l.b.store.noteStray(dir.Ino, name) }
-			if names, err = l.b.store.dirs.window(l.b.c, dir.Ino, start, l.Began.Clock, hidden); err != nil {
+			if names, err = l.b.store.dirs.window(l.b.c, dir.Ino, start, l.since, hidden); err != nil {
 				return raced(err)
 			}
 			continue

@@ -86,3 +86,76 @@ func TestAPageCostsItsOwnEntries(t *testing.T) {
 		t.Errorf("another listing of the same directory has read %d entries", read)
 	}
 }
+
+// newLargeFixture has a directory that listings cache. The keys are the even numbers from 0000.
+func newLargeFixture(t *testing.T) (_ fixture, keys []string) {
+	f := newFixture(t)
+	for i := range minCached + 20 {
+		keys = append(keys, fmt.Sprintf("%04d", 2*i))
+		f.must(os.WriteFile(f.path(keys[i]), nil, 0o644))
+	}
+	return f, keys
+}
+
+func (f fixture) pageAfter(marker string) (page Page) {
+	f.Helper()
+	f.must(f.as(owner, func(b *Bucket) (err error) {
+		page, err = b.ListByMarker(Query{After: marker, Max: 10})
+		return err
+	}))
+	return page
+}
+
+func TestMarkersContinueAListingAtAnyGateway(t *testing.T) {
+	f, keys := newLargeFixture(t)
+	gateways := []fixture{f, f.otherGateway()}
+	const pages = 10
+	marker := ""
+	for i := range pages {
+		marker = gateways[i%2].pageAfter(marker).Last
+		f.write(fmt.Sprint("new", i), "", 0o644)
+	}
+	read := int(f.store.Counts().SortedNames + gateways[1].store.Counts().SortedNames)
+	if marker != keys[10*pages-1] || read > 3*(len(keys)+pages) {
+		t.Errorf("%d pages of %d keys end at %s, and have read %d names", pages, len(keys), marker, read)
+	}
+
+	// A listing is given up after two pages. The next begins elsewhere, and passes the same markers.
+	f.pageAfter(f.pageAfter("").Last)
+	f.write("0039", "", 0o644)
+	marker = gateways[1].pageAfter(gateways[1].pageAfter("").Last).Last
+	if first := f.pageAfter(marker).Objects[0].Key; first != "0039" {
+		t.Errorf("a new listing has %s after %s", first, marker)
+	}
+	f.write("0101", "", 0o644)
+	if first := f.pageAfter("0100").Objects[0].Key; first != "0101" {
+		t.Errorf("a listing that begins with a marker has %s first", first)
+	}
+}
+
+func TestOwnChangesNeedNoReadingAndHideNoOthers(t *testing.T) {
+	f, keys := newLargeFixture(t)
+	lists := func(want ...string) {
+		t.Helper()
+		if got := f.list(Query{Prefix: "x", Delimiter: "/", Max: 10}); !slices.Equal(got, want) {
+			t.Errorf("listed %q, want %q", got, want)
+		}
+	}
+	lists()
+	f.must(f.put(owner, "x1", ""))
+	lists("x1")
+	f.must(f.put(owner, "x2/k", ""))
+	f.must(f.delete(owner, "x1"))
+	lists("x2/*")
+	f.must(f.delete(owner, "x2/k"))
+	lists()
+	if read := int(f.store.Counts().SortedNames); read != len(keys) {
+		t.Errorf("%d names were read, of %d", read, len(keys))
+	}
+	f.must(os.Rename(f.path(keys[0]), f.path("x3")))
+	f.must(f.put(owner, "x4", ""))
+	lists("x3", "x4")
+	f.must(f.put(owner, "x4", "again"))
+	f.must(os.Rename(f.path("x3"), f.path("x5")))
+	lists("x4", "x5")
+}

@@ -3,9 +3,6 @@ package store
 import (
 	"cmp"
 	"errors"
-	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -40,14 +37,13 @@ type UploadInfo struct {
 	Checksum  Checksum          `json:"checksum,omitzero"` // without a value
 	Depth     int               `json:"depth"`             // of the key's directories, how many lie above the staging directory
 	Staging   wire.Ino          `json:"staging"`
+	UID       uint32            `json:"-"` // who began it; the name of the record's table
 }
 
 func (u UploadInfo) recordName() string { return u.Bucket + "." + u.ID }
 
-// uploads are those of the user. No other can see or use them.
-func (b *Bucket) uploads() registry.Table[UploadInfo] {
-	return registry.NewTable[UploadInfo](b.store.Registry, registry.UploadsTable, strconv.FormatUint(uint64(b.c.Creds.UID), 10))
-}
+// aboveStaging returns the directories of the upload's key that lead to its staging directory.
+func (u UploadInfo) aboveStaging(k key) []string { return k.dirs[:min(max(u.Depth, 0), len(k.dirs))] }
 
 // BeginUpload starts a multipart upload and returns its id.
 func (b *Bucket) BeginUpload(keyText string, meta Meta, tags map[string]string, sum Checksum) (string, error) {
@@ -60,7 +56,8 @@ func (b *Bucket) BeginUpload(keyText string, meta Meta, tags map[string]string, 
 	case !meta.valid():
 		return "", ErrBadMetadata
 	}
-	if open, err := b.uploads().Len(); err != nil || open >= maxUploads {
+	uploads := b.store.uploadsOf(b.c.Creds.UID)
+	if open, err := uploads.Len(); err != nil || open >= maxUploads {
 		return "", cmp.Or(err, ErrManyUploads)
 	}
 	info := UploadInfo{ID: newID(), Bucket: b.name, Key: keyText, Initiated: time.Now().UTC(), Meta: meta, Tags: tags, Checksum: sum}
@@ -84,7 +81,7 @@ func (b *Bucket) BeginUpload(keyText string, meta Meta, tags map[string]string, 
 	}
 	err = b.createData(info.Staging)
 	if err == nil {
-		err = b.uploads().Add(info.recordName(), info)
+		err = uploads.Add(info.recordName(), info)
 	}
 	if err != nil {
 		b.store.warnIf(removeTemporary(b.c, parent, TempPrefix+info.ID), info)
@@ -94,36 +91,12 @@ func (b *Bucket) BeginUpload(keyText string, meta Meta, tags map[string]string, 
 }
 
 func (b *Bucket) createData(staging wire.Ino) error {
-	e, f, err := b.c.Client.Create(b.c.K, staging, dataName, fileMode, b.c.Umask, createFlags)
+	e, f, err := b.c.Client.Create(b.c.K, staging, dataName, fileMode, b.umask, createFlags)
 	b.c.Hold(e)
 	if err == nil {
 		b.c.Client.Release(f)
 	}
 	return err
-}
-
-// Uploads returns the user's unfinished uploads to this bucket, by key and then by age.
-func (b *Bucket) Uploads() (list []UploadInfo, _ error) {
-	names, err := b.uploads().Names()
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range names {
-		if id, ours := strings.CutPrefix(name, b.name+"."); !ours || !validID(id) {
-			continue
-		}
-		info, err := b.uploads().Get(name)
-		if errors.Is(err, registry.ErrNotFound) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		info.Meta, info.Tags = Meta{}, nil // they may be large, and no listing shows them
-		list = append(list, info)
-	}
-	slices.SortStableFunc(list, func(x, y UploadInfo) int { return strings.Compare(x.Key, y.Key) })
-	return list, nil
 }
 
 // Upload is a multipart upload during one request.
@@ -135,13 +108,13 @@ type Upload struct {
 	staging *vfs.Node // nil if it has been moved or removed
 }
 
-// Upload finds an unfinished upload.
+// Upload finds one of those that Uploads lists. If another user began it, it can only be aborted.
 func (b *Bucket) Upload(keyText, id string) (*Upload, error) {
 	if !validID(id) {
 		return nil, ErrNoUpload
 	}
-	info, err := b.uploads().Get(UploadInfo{Bucket: b.name, ID: id}.recordName())
-	if errors.Is(err, registry.ErrNotFound) || err == nil && info.Key != keyText {
+	info, err := b.findUpload(id)
+	if err == nil && info.Key != keyText {
 		return nil, ErrNoUpload
 	}
 	if err != nil {
@@ -151,7 +124,7 @@ func (b *Bucket) Upload(keyText, id string) (*Upload, error) {
 	if u.key, err = parseNewKey(keyText); err != nil {
 		return nil, err
 	}
-	parent, staging, err := b.entry(u.key.dirs[:min(max(info.Depth, 0), len(u.key.dirs))], TempPrefix+id)
+	parent, staging, err := b.entry(info.aboveStaging(u.key), TempPrefix+id)
 	if err != nil && !errors.Is(err, ErrParentIsFile) {
 		return nil, noUpload(err)
 	}
@@ -169,10 +142,20 @@ func noUpload(err error) error {
 	return err
 }
 
+func (u *Upload) mayContinue() error {
+	switch {
+	case u.UID != u.b.c.Creds.UID:
+		return syscall.EACCES
+	case u.staging == nil:
+		return ErrNoUpload
+	}
+	return nil
+}
+
 // file returns a regular file of the staging directory, or nil.
 func (u *Upload) file(c *vfs.Call, name string) (*vfs.Node, error) {
-	if u.staging == nil {
-		return nil, ErrNoUpload
+	if err := u.mayContinue(); err != nil {
+		return nil, err
 	}
 	if err := c.May(u.staging.Ino, vfs.Search); err != nil {
 		return nil, noUpload(err)
@@ -186,13 +169,19 @@ func (u *Upload) file(c *vfs.Call, name string) (*vfs.Node, error) {
 
 // Abort removes the upload durably.
 func (u *Upload) Abort() error {
-	if u.staging != nil {
-		if err := removeTemporary(u.b.c, u.parent, TempPrefix+u.ID); err != nil {
-			return err
-		}
+	var err error
+	switch {
+	case u.b.c.ReadOnly:
+		err = syscall.EROFS
+	case u.mayContinue() == nil:
+		err = removeTemporary(u.b.c, u.parent, TempPrefix+u.ID)
+	default:
+		err = u.b.store.removeStaging(u.UploadInfo)
 	}
-	u.b.prune(u.key.dirs)
-	if err := u.b.uploads().Remove(u.recordName()); err != nil && !errors.Is(err, registry.ErrNotFound) {
+	if err != nil {
+		return err
+	}
+	if err := u.b.store.uploadsOf(u.UID).Remove(u.recordName()); err != nil && !errors.Is(err, registry.ErrNotFound) {
 		return err
 	}
 	return u.b.sync()

@@ -65,7 +65,7 @@ func (f fixture) complete(key, id string, cond Condition, parts ...testPart) err
 func TestACompletionCopiesOnlyWhatIsOutOfPlace(t *testing.T) {
 	const size = MinPartBytes + 3
 	one, two, other := testPart{1, partData(1, size)}, testPart{2, partData(2, size)}, testPart{1, partData(3, size)}
-	tail := testPart{3, "tail"}
+	tail, last := testPart{3, "tail"}, testPart{3, partData(4, MinPartBytes)}
 	for name, c := range map[string]struct {
 		sent, chosen []testPart
 		copied       uint64
@@ -74,7 +74,9 @@ func TestACompletionCopiesOnlyWhatIsOutOfPlace(t *testing.T) {
 		"sent again":    {[]testPart{one, two, other}, []testPart{other, two}, size},
 		"with a gap":    {[]testPart{two, tail}, []testPart{two, tail}, size + 4},
 		"some left out": {[]testPart{one, two}, []testPart{one}, size},
-		"other sizes":   {[]testPart{two, {1, one.data + "x"}}, []testPart{{1, one.data + "x"}, two}, 2*size + 1},
+		"other sizes":   {[]testPart{two, {1, one.data + "x"}}, []testPart{{1, one.data + "x"}, two}, size},
+		"last first":    {[]testPart{last, two, one}, []testPart{one, two, last}, MinPartBytes},
+		"shifted":       {[]testPart{one, {2, two.data + "x"}, {3, two.data}}, []testPart{one, {2, two.data + "x"}, {3, two.data}}, 3*size + 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
@@ -157,6 +159,7 @@ func TestAFarSlotDoesNotExceedTheQuota(t *testing.T) {
 	f := newFixture(t)
 	f.must(unix.Setxattr(f.dir, "ceph.quota.max_bytes", []byte("30000000"), 0))
 	id, part := f.begin(owner, "k"), testPart{MaxParts, partData(1, MinPartBytes)}
+	f.must(f.putPart(owner, "k", id, 1, part.data)) // it fixes the size of the slots
 	f.must(f.putPart(owner, "k", id, part.number, part.data))
 	f.must(f.complete("k", id, nil, part))
 	f.holds("k", part.data)
@@ -207,5 +210,32 @@ func TestConcurrentPartsAreAllFound(t *testing.T) {
 			}
 			return errors.Join(err, u.Abort())
 		}))
+	}
+}
+
+func TestWhoeverPaysForAnUploadCanAbortIt(t *testing.T) {
+	f := newFixture(t)
+	sees := func(user perm.Creds, want int) {
+		t.Helper()
+		f.must(f.as(user, func(b *Bucket) error {
+			uploads, err := b.Uploads()
+			if len(uploads) != want || want > 0 && uploads[0].UID != alice.UID {
+				t.Errorf("user %d sees %+v, want %d of alice", user.UID, uploads, want)
+			}
+			return err
+		}))
+	}
+	f.must(f.put(alice, "hers/", ""))
+	for _, payer := range []perm.Creds{owner, perm.Assumed(0, 0)} {
+		id := f.begin(alice, "hers/k")
+		f.must(f.putPart(alice, "hers/k", id, 1, "part"))
+		sees(payer, 1)
+		sees(bob, 0)
+		f.fails("a stranger aborts", f.inUpload(bob, "hers/k", id, (*Upload).Abort), ErrNoUpload)
+		f.fails("the payer adds a part", f.putPart(payer, "hers/k", id, 2, ""), unix.EACCES)
+		f.fails("the owner completes", f.complete("hers/k", id, nil, testPart{1, "part"}), unix.EACCES)
+		f.must(f.inUpload(payer, "hers/k", id, (*Upload).Abort))
+		sees(alice, 0)
+		f.shows("hers")
 	}
 }

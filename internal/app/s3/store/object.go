@@ -29,9 +29,11 @@ type Object struct {
 	Tags     map[string]string
 	Checksum Checksum // zero unless the contents are those of an upload
 	Parts    []Run    // likewise, of a multipart upload
+	PartSums []string // the values of the parts' checksums, if they were kept
 
 	upload   string
 	contents wire.Contents
+	audience audience
 }
 
 // describe returns ErrNoKey unless n is the object of that key. Of a file that the user may not read,
@@ -47,7 +49,7 @@ func (b *Bucket) describe(keyText string, n *vfs.Node) (Object, error) {
 	}
 	r := recordOf(d)
 	// Other directories are only prefixes. Hadoop needs a key to see one that is empty.
-	if n.IsDir() && !r.Marker && (d.Size > 0 || r.Made != "") {
+	if n.IsDir() && !r.Marker && d.Size > 0 {
 		return Object{}, ErrNoKey
 	}
 	switch err := b.c.May(n.Ino, perm.Read); {
@@ -62,7 +64,7 @@ func (b *Bucket) describe(keyText string, n *vfs.Node) (Object, error) {
 func objectOf(keyText string, d client.Description, r record) Object {
 	o := Object{Key: keyText, Size: int64(d.Size), Modified: timeOf(d.Mtime), UID: d.UID, Meta: r.Meta,
 		ETag: r.Content.ETag, Checksum: r.Content.Checksum, Parts: r.Content.Parts, upload: r.Content.Upload,
-		contents: wire.Contents{Size: d.Size, Mtime: d.Mtime, TimeSeq: d.TimeSeq}}
+		PartSums: r.Content.PartSums, contents: contentsOf(d), audience: audienceOf(permissionsOf(d))}
 	if !decodeXattr(d, tagsXattr, &o.Tags) {
 		o.Tags = nil
 	}
@@ -73,6 +75,10 @@ func objectOf(keyText string, d client.Description, r record) Object {
 		o.ETag = derivedETag(stampOf(d))
 	}
 	return o
+}
+
+func contentsOf(d client.Description) wire.Contents {
+	return wire.Contents{Size: d.Size, Mtime: d.Mtime, TimeSeq: d.TimeSeq}
 }
 
 // timeOf keeps to the years that S3's dates can show.
@@ -152,7 +158,11 @@ func (b *Bucket) SetMeta(keyText string, meta Meta, tags map[string]string, chec
 				return err
 			}
 		}
-		r.Meta, o.Meta, o.Tags = meta, meta, tags
+		o.Meta, o.Tags = meta, tags
+		r.Meta = meta
+		if !n.IsDir() {
+			r.Content.Stamp = stampOf(d)
+		}
 		if err := setXattr(b, n.Ino, objectXattr, r, 0); err != nil {
 			return err
 		}
@@ -172,6 +182,9 @@ func (b *Bucket) amend(keyText string, change func(*Bucket, *vfs.Node) error) er
 			return err
 		}
 		if err := b.mayAmend(n); err != nil {
+			return err
+		}
+		if err := b.stillWanted(); err != nil {
 			return err
 		}
 		if err := change(b, n); err != nil {

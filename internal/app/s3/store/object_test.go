@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"io"
 	"io/fs"
@@ -116,16 +115,16 @@ func TestDirectoriesComeAndGoWithTheirKeys(t *testing.T) {
 	for _, key := range []string{"posix/a/b/k", "marked/k", "private/k", "limited/k", "absent", "absent/", "posix"} {
 		f.must(f.delete(owner, key))
 	}
-	f.shows("limited", "marked", "posix", "private")
+	f.shows("limited", "marked", "private")
 	f.holds("marked/", "")
-	f.holds("posix/", "")
+	f.holds("private/", "")
 
 	f.must(f.put(owner, "marked/k", ""))
 	f.must(f.delete(owner, "marked/"))
 	f.fails("an unmarked directory", f.getError(owner, "marked/"), ErrNoKey)
 	f.must(f.delete(owner, "marked/k"))
-	f.must(f.delete(owner, "posix/"))
-	f.shows("limited", "private")
+	f.must(f.delete(owner, "private/"))
+	f.shows("limited")
 }
 
 func TestARecordFromAMountIsChecked(t *testing.T) {
@@ -144,10 +143,7 @@ func TestARecordFromAMountIsChecked(t *testing.T) {
 func TestUploadsInheritFromTheirDirectory(t *testing.T) {
 	f := newFixture(t)
 	f.mkdir("shared", 0o777|fs.ModeSetgid)
-	acl := []byte{2, 0, 0, 0}
-	for _, e := range [][3]uint32{{1, 7, 0}, {2, 5, bob.UID}, {4, 0, 0}, {0x10, 5, 0}, {0x20, 0, 0}} { // tag, rights, id
-		acl = binary.LittleEndian.AppendUint64(acl, uint64(e[0]|e[1]<<16)|uint64(e[2])<<32)
-	}
+	acl := aclOf([][3]uint32{{1, 7, 0}, {2, 5, bob.UID}, {4, 0, 0}, {0x10, 5, 0}, {0x20, 0, 0}}...)
 	f.must(unix.Setxattr(f.path("shared"), "system.posix_acl_default", acl, 0))
 	f.must(unix.Setxattr(f.path("shared"), "ceph.dir.layout", []byte("stripe_unit=1048576 object_size=1048576"), 0))
 	f.must(f.put(alice, "shared/a/small", "data"))

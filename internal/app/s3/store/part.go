@@ -1,14 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
@@ -30,6 +29,7 @@ type Part struct {
 	Checksum Checksum  `json:"checksum,omitzero"`
 	Modified time.Time `json:"modified"`
 	InSlot   bool      `json:"in_slot,omitempty"`
+	Source   *audience `json:"source,omitempty"` // of the file that it was copied from
 }
 
 func (p Part) slotOffset() uint64 { return uint64(p.Number-1) * uint64(p.Size) }
@@ -41,13 +41,16 @@ func (u *Upload) PutPart(number int32, body Body) (Part, error) {
 	if number < 1 || number > MaxParts || body.Size < 0 || body.Size > MaxPartBytes {
 		return Part{}, syscall.EINVAL
 	}
-	if u.staging == nil {
-		return Part{}, ErrNoUpload
+	if err := u.mayContinue(); err != nil {
+		return Part{}, err
 	}
 	if err := u.b.mayChange(u.staging); err != nil {
 		return Part{}, noUpload(err)
 	}
 	part := Part{Number: number, Size: body.Size}
+	if body.Source != nil {
+		part.Source = &body.Source.audience
+	}
 	slot, err := u.claimSlot(part)
 	if err != nil {
 		return Part{}, noUpload(err)
@@ -55,38 +58,43 @@ func (u *Upload) PutPart(number int32, body Body) (Part, error) {
 	if part.InSlot = slot != nil; part.InSlot {
 		defer slot.close()
 	}
-	in, err := receive(body)
-	if err != nil {
-		return Part{}, err
-	}
-	defer in.close()
-	if part.InSlot {
-		err = in.writeTo(u.b, slot.file, part.slotOffset())
-		// Also after a failure, nothing may stay buffered when the lock ends.
-		if err := errors.Join(err, u.b.c.Client.Fsync(u.b.c.K, slot.file)); err != nil {
-			return Part{}, noUpload(err)
-		}
-	}
-	part, err = u.storePart(part, in)
+	part, err = u.storePart(part, body, slot)
 	return part, noUpload(err)
 }
 
-func (u *Upload) storePart(part Part, in *intake) (Part, error) {
+// storePart writes the data to slot, or if that is nil to the part's own file.
+func (u *Upload) storePart(part Part, body Body, slot *locker) (Part, error) {
 	d, err := u.b.newDraft(u.staging, true)
 	if err != nil {
 		return Part{}, err
 	}
 	defer d.close()
-	if !part.InSlot {
-		if err := in.writeTo(u.b, d.file, 0); err != nil {
+	if slot == nil {
+		if err := d.reserve(body); err != nil {
 			return Part{}, err
 		}
+	}
+	in, err := u.b.receive(body)
+	if err != nil {
+		return Part{}, err
+	}
+	defer in.close()
+	if slot == nil {
+		err = in.writeTo(u.b, d.file, 0)
+	} else { // also after a failure, nothing may stay buffered when the lock ends
+		err = errors.Join(in.writeTo(u.b, slot.file, part.slotOffset()), u.b.c.Client.Fsync(u.b.c.K, slot.file))
+	}
+	if err != nil {
+		return Part{}, err
 	}
 	part.ETag, part.Checksum, part.Modified = in.etag(), in.checksum(), time.Now().UTC()
 	if err := setXattr(u.b, d.file.Ino(), partXattr, part, 0); err != nil {
 		return Part{}, err
 	}
 	if err := u.b.c.Client.Fsync(u.b.c.K, d.file); err != nil {
+		return Part{}, err
+	}
+	if err := u.b.stillWanted(); err != nil {
 		return Part{}, err
 	}
 	if err := d.moveTo(client.ExpectedName{Dir: u.staging.Ino, Name: partName(part.Number)}); err != nil {
@@ -97,10 +105,7 @@ func (u *Upload) storePart(part Part, in *intake) (Part, error) {
 
 // claimSlot returns the locked data file, or nil if the part needs a file of its own.
 func (u *Upload) claimSlot(part Part) (*locker, error) {
-	if part.Size < MinPartBytes {
-		return nil, nil
-	}
-	if stride, err := u.stride(part.Size); err != nil || stride != part.Size {
+	if stride, err := u.stride(part); err != nil || stride < MinPartBytes || stride != part.Size {
 		return nil, err
 	}
 	data, err := u.openData()
@@ -134,22 +139,6 @@ func (u *Upload) lockSlot(data *locker, part Part) (free bool, _ error) {
 	return err == nil, err
 }
 
-// stride returns the size of the slots: that of the first part that proposed one.
-func (u *Upload) stride(proposed int64) (int64, error) {
-	c := u.b.c
-	value, err := c.Client.Getxattr(c.K, u.staging.Ino, strideXattr)
-	if errors.Is(err, syscall.ENODATA) {
-		if err := setXattr(u.b, u.staging.Ino, strideXattr, proposed, unix.XATTR_CREATE); !errors.Is(err, syscall.EEXIST) {
-			return proposed, err
-		}
-		value, err = c.Client.Getxattr(c.K, u.staging.Ino, strideXattr)
-	}
-	if err != nil {
-		return 0, err
-	}
-	return strconv.ParseInt(string(value), 10, 64)
-}
-
 func (u *Upload) openData() (*locker, error) {
 	n, err := u.file(u.b.c, dataName)
 	if err != nil {
@@ -158,8 +147,9 @@ func (u *Upload) openData() (*locker, error) {
 	if n == nil {
 		return nil, ErrNoUpload
 	}
-	if err := u.b.c.May(n.Ino, perm.Read|perm.Write); err != nil {
-		return nil, err
+	// The mode does not count: a completion may have given the file that of a read-only object.
+	if f, err := u.b.c.Permissions(n.Ino); err != nil || !u.b.c.Creds.Owns(f) {
+		return nil, cmp.Or(err, error(syscall.EACCES))
 	}
 	return u.b.openLocker(n.Ino, syscall.O_RDWR)
 }
@@ -189,8 +179,8 @@ func (u *Upload) Parts(after int32, limit int) (parts []Part, more bool, _ error
 }
 
 func (u *Upload) stagedParts(after int32, limit int) (parts []stagedPart, more bool, _ error) {
-	if u.staging == nil {
-		return nil, false, ErrNoUpload
+	if err := u.mayContinue(); err != nil {
+		return nil, false, err
 	}
 	c := u.b.c
 	var numbers []int32

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/json"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -17,6 +18,7 @@ const (
 	tagsXattr   = "user.s3.tags"
 	partXattr   = "user.s3.part"
 	strideXattr = "user.s3.stride"
+	firstXattr  = "user.s3.first"
 )
 
 // Meta is what an upload says about its object.
@@ -65,12 +67,26 @@ func stampOf(d client.Description) stamp {
 	return stamp{Ino: d.Ino, Size: d.Size, Sec: d.Mtime.Sec, Nsec: d.Mtime.Nsec, TimeSeq: d.TimeSeq}
 }
 
+// outdatedBy reports whether a file that had s may have other contents, now that it has the stamp now.
+// A mirror, a clone and cp -a keep the size and mtime in another inode. The record of a directory has
+// no stamp, nor has metadata that version 0.4.0 added to a file from a mount.
+func (s stamp) outdatedBy(now stamp) bool {
+	if s == (stamp{}) {
+		return false
+	}
+	if s.Ino != now.Ino {
+		s.Ino, s.TimeSeq = now.Ino, now.TimeSeq
+	}
+	return s != now
+}
+
 // content is what holds only for the contents that an upload wrote.
 type content struct {
 	Stamp    stamp    `json:"stamp"`
 	ETag     string   `json:"etag"`
 	Checksum Checksum `json:"checksum,omitzero"`
 	Parts    []Run    `json:"parts,omitempty"`
+	PartSums []string `json:"part_checksums,omitempty"`
 	Upload   string   `json:"upload,omitempty"` // the id of the multipart upload
 }
 
@@ -80,8 +96,6 @@ type record struct {
 	Content content `json:"content,omitzero"`
 	// Marker says that a directory was uploaded as a key.
 	Marker bool `json:"marker,omitempty"`
-	// Made is the fingerprint of a directory that the gateway made, and may remove when it is empty.
-	Made string `json:"made,omitempty"`
 }
 
 var (
@@ -89,10 +103,11 @@ var (
 	validChecksum = regexp.MustCompile(`^[0-9A-Za-z+/=_-]{0,128}$`).MatchString
 )
 
-// recordOf ignores a record that no gateway would write. Users can set the xattr through a mount.
+// recordOf ignores a record of earlier contents, since sync tools keep times and digests in its metadata.
+// It also ignores one that no gateway would write: users can set the xattr through a mount.
 func recordOf(d client.Description) record {
 	var r record
-	if !decodeXattr(d, objectXattr, &r) || !r.valid() {
+	if !decodeXattr(d, objectXattr, &r) || !r.valid() || r.Content.Stamp.outdatedBy(stampOf(d)) {
 		return record{}
 	}
 	sum := r.Content.Checksum
@@ -101,6 +116,9 @@ func recordOf(d client.Description) record {
 	}
 	if !coversExactly(r.Content.Parts, d.Size) {
 		r.Content.Parts = nil
+	}
+	if slices.ContainsFunc(r.Content.PartSums, func(value string) bool { return !validChecksum(value) }) {
+		r.Content.PartSums = nil
 	}
 	return r
 }

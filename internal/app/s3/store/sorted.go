@@ -20,7 +20,7 @@ const (
 )
 
 // window is the sorted names of a directory, from a name on. Those of subdirectories end in a slash,
-// which gives S3's order. It never changes.
+// which gives S3's order. It never changes once it is cached.
 type window struct {
 	from  string
 	names []string
@@ -58,11 +58,17 @@ type dirVersion struct {
 	mtime, ctime wire.Time
 }
 
+func versionOf(d client.Description) dirVersion {
+	return dirVersion{d.Ino, d.Change, d.Size, d.Mtime, d.Ctime}
+}
+
 type cachedWindow struct {
 	*window
 	version dirVersion
 	current uint64 // the clock at a time when the directory still had that version, or before
 	used    uint64
+	own     *ledger
+	life    uint64 // of the client, when the directory was read
 }
 
 // sortedDirs caches the windows of large directories, which ranks list in the order of a hash.
@@ -99,14 +105,20 @@ func (s *sortedDirs) window(c *vfs.Call, dir wire.Ino, start string, since uint6
 	reading := &s.reading[uint64(dir)%uint64(len(s.reading))]
 	reading.Lock()
 	defer reading.Unlock()
-	version := dirVersion{d.Ino, d.Change, d.Size, d.Mtime, d.Ctime}
 	cached, known = s.get(dir, start)
-	if !known || cached.version != version {
+	if known && cached.version != versionOf(d) {
+		if known, err = cached.catchUp(c, dir); err != nil {
+			return nil, err
+		}
+	}
+	if !known || cached.bytes > 2*s.windowLimit {
+		cached = cachedWindow{version: versionOf(d), own: &ledger{}, life: c.Client.Life()}
 		if cached.window, err = s.readWindow(c, dir, start, hidden); err != nil {
 			return nil, err
 		}
 	}
-	s.put(dir, cachedWindow{window: cached.window, version: version, current: now, used: now})
+	cached.current, cached.used = now, now
+	s.put(dir, cached)
 	return cached.window, nil
 }
 
@@ -173,5 +185,5 @@ func (s *sortedDirs) drop(dir wire.Ino) {
 	}
 }
 
-// cost has a floor, which limits the number of windows.
-func (w cachedWindow) cost() int { return max(w.bytes, 16<<10) }
+// cost includes a full ledger, which also limits the number of windows.
+func (w cachedWindow) cost() int { return w.bytes + maxLedger*(wire.MaxName+nameOverhead) }

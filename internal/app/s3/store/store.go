@@ -1,5 +1,5 @@
 // Package store shows directories as S3 buckets. It has S3's rules for objects and none of its wire
-// format, which is in the module s3. docs/internals/s3.md gives the invariants GW1 to GW6.
+// format, which is in the module s3. docs/internals/s3.md gives the invariants GW1 to GW8.
 //
 // A Store is shared. Each request opens a Bucket with its user's credentials. Start at put.go and
 // draft.go, then read object.go for ETags, list.go and multipart.go.
@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/s3/registry"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // What fails a request, besides an errno such as EACCES or EDQUOT.
@@ -32,6 +33,7 @@ var (
 	ErrIsDir        = errors.New("the key names a directory")
 	ErrParentIsFile = errors.New("a prefix of the key names a file")
 	ErrDirWithData  = errors.New("a key that ends in a slash can have no data")
+	ErrDirStays     = errors.New("only a mount can remove this directory")
 	ErrBodyLength   = errors.New("the body has not the length that was announced")
 	ErrBadMetadata  = errors.New("metadata must be UTF-8 without control characters")
 	ErrPartOrder    = errors.New("the parts are not in ascending order")
@@ -48,6 +50,7 @@ type Store struct {
 	log     zerolog.Logger
 	id      string // of this process
 	dirs    *sortedDirs
+	seen    sightings
 	strays  chan stray
 
 	lockOwners  atomic.Uint64
@@ -83,6 +86,11 @@ type Bucket struct {
 	store *Store
 	name  string
 	life  uint64 // of the client, when the request began
+	umask uint32
+
+	requester Requester
+	made      map[wire.Ino]bool // the directories of its key that the request has made
+	lostRaces int               // in an attempt: how many came before it
 }
 
 // Open finds a bucket's directory as the user would on a mount. Close must follow.
@@ -111,7 +119,11 @@ func (s *Store) Open(name string, creds perm.Creds) (*Bucket, error) {
 		return nil, err
 	}
 	c.Confine(dir)
-	return &Bucket{c: c, store: s, name: name, life: c.Client.Life()}, nil
+	b := &Bucket{c: c, store: s, name: name, life: c.Client.Life(), umask: c.Umask, requester: patient{}, made: map[wire.Ino]bool{}}
+	if named.Umask != nil {
+		b.umask = uint32(*named.Umask)
+	}
+	return b, nil
 }
 
 // Close ends the request.
@@ -134,9 +146,14 @@ func retry(op func() error) error {
 
 // attempt is retry for an op whose inodes are not needed afterwards. Attempts may run concurrently.
 func (b *Bucket) attempt(op func(*Bucket) error) error {
+	tries := 0
 	return retry(func() error {
 		return b.c.Step(func(c *vfs.Call) error {
-			return op(&Bucket{c: c, store: b.store, name: b.name, life: b.life})
+			step := *b
+			step.c = c
+			step.lostRaces = tries
+			tries++
+			return op(&step)
 		})
 	})
 }

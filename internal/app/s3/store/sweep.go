@@ -56,10 +56,10 @@ func (s *Store) SweepUntil(ctx context.Context) {
 
 // Sweep removes the uploads that began before a time.
 func (s *Store) Sweep(ctx context.Context, before time.Time) error {
-	users, err := registry.NewTable[UploadInfo](s.Registry, registry.UploadsTable).Names()
+	users, err := s.uploaders()
 	failures := []error{err}
 	for _, uid := range users {
-		uploads := registry.NewTable[UploadInfo](s.Registry, registry.UploadsTable, uid)
+		uploads := s.uploadsOf(uid)
 		names, err := uploads.Names()
 		for i := 0; i < len(names) && ctx.Err() == nil; i++ {
 			if failure := s.expire(uploads, names[i], before); err == nil && !errors.Is(failure, registry.ErrNotFound) {
@@ -94,13 +94,9 @@ func unlessGone(err error) error {
 	return err
 }
 
-// expire finds the staging directory by its number, since its bucket or its parents may have moved.
-func (s *Store) expire(uploads registry.Table[UploadInfo], name string, before time.Time) error {
-	info, err := uploads.Get(name)
-	if err != nil || !info.Initiated.Before(before) {
-		return err
-	}
-	err = s.asRoot(func(c *vfs.Call) error {
+// removeStaging finds the staging directory by its number, since its bucket or its parents may have moved.
+func (s *Store) removeStaging(info UploadInfo) error {
+	return s.asRoot(func(c *vfs.Call) error {
 		parent, err := c.Client.Lookup(c.K, info.Staging, "..")
 		c.Hold(parent)
 		if err != nil {
@@ -108,7 +104,14 @@ func (s *Store) expire(uploads registry.Table[UploadInfo], name string, before t
 		}
 		return removeTemporary(c, vfs.NewRoot(parent.Ino), TempPrefix+info.ID)
 	})
-	if err != nil {
+}
+
+func (s *Store) expire(uploads registry.Table[UploadInfo], name string, before time.Time) error {
+	info, err := uploads.Get(name)
+	if err != nil || !info.Initiated.Before(before) {
+		return err
+	}
+	if err := s.removeStaging(info); err != nil {
 		return fmt.Errorf("upload %s: %w", name, err)
 	}
 	if err := uploads.Remove(name); err != nil {
