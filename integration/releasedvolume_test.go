@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/sampletree"
+	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
@@ -130,6 +131,11 @@ func openReleasedVolume(t *testing.T, version string) {
 
 	must(t, os.RemoveAll(v.root))
 	c.Unmount(filepath.Dir(v.root))
+	// The files that the killed mount had unlinked are kept for 20 validities of its session, in case it
+	// returns. The later releases are tested meanwhile.
+	leash.Hold(t, 30*time.Minute, nil)
+	t.Parallel()
+	leash.Hold(t, leash.Limit, nil)
 	testkit.Await(t, "strays and data objects are purged", func() bool {
 		left := v.fsck().Sum
 		return left.Strays == 0 && left.DataObjects == 0
