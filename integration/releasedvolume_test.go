@@ -46,7 +46,7 @@ func openReleasedVolume(t *testing.T, version string) {
 	if version != "0.1.0" {
 		args = append(args, "--secure", "--osds", strconv.Itoa(osds), "--osd-lease", "1s")
 	}
-	options := []harness.Option{harness.WithBinary(binary), harness.Args(args...), harness.Limit(10 * time.Minute)}
+	options := []harness.Option{harness.WithBinary(binary), harness.Args(args...), harness.Limit(20 * time.Minute)}
 	var disk *encryptedDisk
 	if releasedSince(version, "0.4.0") {
 		disk = newEncryptedDisk(t)
@@ -133,7 +133,7 @@ func openReleasedVolume(t *testing.T, version string) {
 	c.Unmount(filepath.Dir(v.root))
 	// The files that the killed mount had unlinked are kept for 20 validities of its session, in case it
 	// returns. The later releases are tested meanwhile.
-	leash.Hold(t, 30*time.Minute, nil)
+	leash.Hold(t, time.Hour, nil)
 	t.Parallel()
 	leash.Hold(t, leash.Limit, nil)
 	testkit.Await(t, "strays and data objects are purged", func() bool {

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -15,8 +16,9 @@ import (
 // keptFiles is how many newer files are written, over several faults, before a file is read.
 const keptFiles = 200
 
-// readsPerStep keeps the reader's steps short when it falls behind the writer on a busy machine.
-const readsPerStep = 20
+// readingTime keeps the reader's steps short when it falls behind the writer on a busy machine.
+// Progress counts only at the end of a step.
+const readingTime = time.Second
 
 // syncedFiles checks that a file is whole once it and its directory have been synced.
 type syncedFiles struct {
@@ -67,8 +69,9 @@ func (s *syncedFiles) writer(c *client) step {
 func (s *syncedFiles) reader(c *client) step {
 	return func(*rand.Rand) error {
 		s.mu.Lock()
-		old := slices.Clone(s.synced[:min(max(0, len(s.synced)-keptFiles), readsPerStep)])
+		old := slices.Clone(s.synced[:max(0, len(s.synced)-keptFiles)])
 		s.mu.Unlock()
+		began := time.Now()
 		for _, path := range old {
 			if err := verifyFile(c.agent, path); err != nil {
 				return err
@@ -76,7 +79,7 @@ func (s *syncedFiles) reader(c *client) step {
 			s.mu.Lock()
 			s.synced, s.verified = s.synced[1:], s.verified+1
 			s.mu.Unlock()
-			if err := c.unlink(path); err != nil {
+			if err := c.unlink(path); err != nil || time.Since(began) > readingTime {
 				return err
 			}
 		}
