@@ -16,6 +16,9 @@ import (
 // Env is the environment variable that holds the first seed.
 const Env = "CAPSTAN_SEED"
 
+// reported holds the names of the failed tests that have printed their seed.
+var reported sync.Map
+
 // First returns the first seed, which is never 0. A test that needs more counts up from it.
 // If the test fails, its log says how to get the same seeds again.
 func First(t testing.TB) uint64 {
@@ -28,7 +31,10 @@ func First(t testing.TB) uint64 {
 		}
 	}
 	t.Cleanup(func() {
-		if t.Failed() {
+		if !t.Failed() {
+			return
+		}
+		if _, again := reported.LoadOrStore(t.Name(), true); !again {
 			t.Logf("to repeat, run %s with %s=%d", t.Name(), Env, first)
 		}
 	})

@@ -32,6 +32,7 @@ func TestOnlyTheEnvironmentChangesTheSeeds(t *testing.T) {
 func TestFailureNamesTheSeed(t *testing.T) {
 	for value, want := range map[string]string{"7": "with CAPSTAN_SEED=7", "0": "positive", "x": "positive"} {
 		t.Setenv(Env, value)
+		reported.Clear()
 		f := &failedTest{TB: t}
 		First(f)
 		if !strings.Contains(f.log, want) {
