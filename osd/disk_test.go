@@ -40,15 +40,10 @@ func TestRecordsOfANewerProgramAreRefusedByName(t *testing.T) {
 		}
 		st.Submit(&c.t, func(error) {})
 		st.Commit(-1)
-		got := func() (s string) {
-			defer func() {
-				if r := recover(); r != nil {
-					s = fmt.Sprint(r)
-				}
-			}()
-			New(Config{ID: 1, Instance: inst(1), Stored: func(wire.PGID, uint64, error) {}}, st, 0)
-			return ""
-		}()
+		got := ""
+		if _, err := Open(Config{ID: 1, Instance: inst(1), Stored: func(wire.PGID, uint64, error) {}}, st, 0); err != nil {
+			got = err.Error()
+		}
 		if (got == "") != (c.says == nil) {
 			t.Errorf("%s: %q", c.name, got)
 		}

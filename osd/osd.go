@@ -2,6 +2,7 @@ package osd
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -300,8 +301,16 @@ type Stats struct {
 	Compressed, Incompressible, CorruptFrames uint64 `json:",omitempty"`
 }
 
-// New makes the core over an opened store, at time now.
+// New is Open for a store that is known to be sound. It panics on any other.
 func New(cfg Config, st Store, now int64) *OSD {
+	o, err := Open(cfg, st, now)
+	must.NoErr(err, "open the store")
+	return o
+}
+
+// Open makes the core over an opened store, at time now. It fails if a PG has a record that it cannot
+// decode: without that record the OSD could repeat a write, or serve an incomplete copy.
+func Open(cfg Config, st Store, now int64) (*OSD, error) {
 	cfg.defaults()
 	o := &OSD{cfg: cfg, store: st, pgs: map[wire.PGID]*pg{}, heard: map[wire.OSDID]int64{},
 		fetches: map[uint64]*fetching{}, jobs: map[uint64]*job{}}
@@ -324,11 +333,11 @@ func New(cfg Config, st Store, now int64) *OSD {
 	for _, id := range st.PGs() {
 		if pool, hidden := shards.PoolOf(id); hidden {
 			o.holder.Load(pool)
-		} else {
-			o.load(id)
+		} else if err := o.load(id); err != nil {
+			return nil, fmt.Errorf("osd.%d: pg %v: %w", cfg.ID, id, err)
 		}
 	}
-	return o
+	return o, nil
 }
 
 // Step applies one event. Call Flush after a batch of them.

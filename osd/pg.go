@@ -1,6 +1,8 @@
 package osd
 
 import (
+	"fmt"
+
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
@@ -102,20 +104,27 @@ func newPG(o *OSD, id wire.PGID) *pg {
 }
 
 // load reads a PG from the store at start.
-func (o *OSD) load(id wire.PGID) {
+func (o *OSD) load(id wire.PGID) error {
 	p := o.get(id)
 	l := o.store.Log(id)
 	var entries []*pglog.Entry
 	for _, r := range l.Recs {
 		e, err := pglog.Decode(r.Rec)
-		must.NoErr(err, "%v: log entry %v", p, r.Version)
+		if err != nil {
+			return fmt.Errorf("log entry %v: %w", r.Version, err)
+		}
 		entries = append(entries, e)
 	}
 	p.pgNum, p.numStored = DividedFor(o.store, id), true
-	must.Holdf(p.pgNum > id.Num, "%v: its record %q says %d: written by another program?", p, pgNumKey, p.pgNum)
-	p.log.Load(l.Tail, l.Committed, entries, func(prefix string) []wire.KV { return o.store.Meta(id, prefix) })
-	p.learner.Load(o.store.Meta(id, recovery.StateKey))
-	p.scrubs.Load(o.store.Meta(id, scrub.RecordKey))
+	if p.pgNum <= id.Num {
+		return fmt.Errorf("record %q says %d", pgNumKey, p.pgNum)
+	}
+	meta := func(prefix string) []wire.KV { return o.store.Meta(id, prefix) }
+	if err := p.log.Load(l.Tail, l.Committed, entries, meta); err != nil {
+		return err
+	}
+	p.scrubs.Load(meta(scrub.RecordKey))
+	return p.learner.Load(meta(recovery.StateKey))
 }
 
 func (p *pg) primary() bool { return p.set.Role == acting.Primary }

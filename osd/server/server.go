@@ -151,7 +151,10 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
 	core.StartFetches = d.startFetches
 	core.Computing = lean.WantSpare
-	d.core = osd.New(core, d.store, now())
+	if d.core, err = osd.Open(core, d.store, now()); err != nil {
+		err = fmt.Errorf("%w; if a newer version has used this store, run that one, and otherwise replace the disk", err)
+		return nil, errors.Join(err, l.Close())
+	}
 	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log).WithTickets(cfg.Net), lineOptions(cfg.Log)
 	opt.Screen = guard.Screen
 	d.repl = replNet{peers: map[wire.OSDID]peerAddr{}, changed: make(chan struct{}, 1), options: opt}

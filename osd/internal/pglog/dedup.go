@@ -142,15 +142,19 @@ func (t *table) take(d *wire.DedupClient) error {
 	return nil
 }
 
-func loadTable(kvs []wire.KV) *table {
+func loadTable(kvs []wire.KV) (*table, error) {
 	t := newTable()
 	for _, kv := range kvs {
 		must.Holdf(strings.HasPrefix(kv.Key, dedupPrefix), "meta key %q", kv.Key)
 		d := new(wire.DedupClient)
-		must.NoErr(wire.Unmarshal(kv.Val, d), "dedup table %q", kv.Key)
-		must.NoErr(t.take(d), "dedup table %q", kv.Key)
+		if err := wire.Unmarshal(kv.Val, d); err != nil {
+			return nil, fmt.Errorf("dedup table %q: %w", kv.Key, err)
+		}
+		if err := t.take(d); err != nil {
+			return nil, fmt.Errorf("dedup table %q: %w", kv.Key, err)
+		}
 	}
-	return t
+	return t, nil
 }
 
 // Result returns the entry of a client's operation, if it was logged. If retired, the client has

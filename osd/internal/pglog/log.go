@@ -69,7 +69,11 @@ func New(e *env.Env, pg wire.PGID, write func(t *Txn, seq uint64)) *Log {
 }
 
 // Load takes the state that the store has. Meta reads the PG's named values by prefix.
-func (l *Log) Load(tail, committed wire.Version, entries []*Entry, meta func(string) []wire.KV) {
+func (l *Log) Load(tail, committed wire.Version, entries []*Entry, meta func(string) []wire.KV) error {
+	base, err := loadTable(meta(dedupPrefix))
+	if err != nil {
+		return err
+	}
 	l.entries, l.tail, l.last, l.committed = entries, tail, tail, committed
 	if len(entries) > 0 {
 		l.last = entries[len(entries)-1].Version
@@ -81,8 +85,9 @@ func (l *Log) Load(tail, committed wire.Version, entries []*Entry, meta func(str
 		l.committed = l.last
 	}
 	l.durable = l.last
-	l.base = loadTable(meta(dedupPrefix))
+	l.base = base
 	l.rebuildDedup()
+	return nil
 }
 
 // Inherit copies the log of the PG that this one was split from. The split has made it durable.

@@ -2,9 +2,9 @@ package recovery
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,16 +28,18 @@ func (s state) kv() wire.KV {
 	return wire.KV{Key: StateKey, Val: binary.BigEndian.AppendUint64([]byte{s.phase}, s.interval)}
 }
 
-// Load takes the PG's stored values. It panics on one that it does not understand, because it
+// Load takes the PG's stored values. It fails on one that it does not understand, because it
 // cannot tell then whether the copy is complete.
-func (l *Learner) Load(kvs []wire.KV) {
+func (l *Learner) Load(kvs []wire.KV) error {
 	for _, kv := range kvs {
 		if kv.Key == StateKey {
-			must.Holdf(len(kv.Val) == 9 && kv.Val[0] <= phaseFilled,
-				"%v: record %q of %x: written by a newer program?", l.Set, StateKey, kv.Val)
+			if len(kv.Val) != 9 || kv.Val[0] > phaseFilled {
+				return fmt.Errorf("record %q has the unknown value %x", StateKey, kv.Val)
+			}
 			l.state = state{kv.Val[0], binary.BigEndian.Uint64(kv.Val[1:])}
 		}
 	}
+	return nil
 }
 
 // StoredWhole is Learner.Whole for a PG's stored values.
