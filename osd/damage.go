@@ -3,7 +3,9 @@ package osd
 import (
 	"cmp"
 	"math"
+	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -38,19 +40,40 @@ func (o *OSD) Undamaged(id wire.PGID) (pgNum uint32, sound bool) {
 	return p.pgNum, broken == 0 && shardsSound && unmarked
 }
 
-// mayHaveMarks reports whether the PG has been given up, or layers may have taken data without shards.
-func (p *pg) mayHaveMarks() bool { return p.o.env.Map.HadLoss(p.id) || p.set.Pool().Coding.Used() }
+// mayHaveMarks reports whether the PG has been given up, or layers or clones may have taken lost data.
+func (p *pg) mayHaveMarks() bool { return p.metMarks || p.poolHadLoss() || p.set.Pool().Coding.Used() }
+
+func (p *pg) poolHadLoss() bool {
+	return slices.ContainsFunc(p.o.env.Map.Losses, func(l clustermap.Loss) bool { return l.PG.Pool == p.id.Pool })
+}
+
+// causeOfMarks returns the likeliest one. A clone takes the marks of its origin from another PG.
+func (p *pg) causeOfMarks() wire.Damage {
+	switch {
+	case p.o.env.Map.HadLoss(p.id):
+		return wire.DamageGivenUp
+	case p.set.Pool().Coding.Used():
+		return wire.DamageShards
+	case p.poolHadLoss():
+		return wire.DamageGivenUp
+	default:
+		return wire.DamageChecksum
+	}
+}
 
 func (p *pg) damageOf(name string) wire.Damage {
-	switch marked := len(p.objects.Lost(name)) > 0; {
-	case marked && p.o.env.Map.HadLoss(p.id):
-		return wire.DamageGivenUp
-	case marked, p.coder.Lost(name):
+	switch {
+	case len(p.objects.Lost(name)) > 0:
+		p.metMarks = true
+		return p.causeOfMarks()
+	case p.coder.Lost(name):
 		return wire.DamageShards
 	case p.repairs.Unfound(name):
 		return wire.DamageChecksum
 	case p.repairs.Undecided(name):
 		return wire.DamageUndecided
+	case p.objects.Revived(name):
+		return wire.DamageGivenUp
 	default:
 		return wire.Undamaged
 	}
@@ -62,17 +85,20 @@ type unreadable struct {
 	names   []string // those with damage, the head first
 	ranges  map[string]lostdata.Ranges
 	unfound []string // their bad blocks are not in ranges yet
+	// stranded are the bytes that can be read, but only from shards of which too few are left.
+	stranded map[string]lostdata.Ranges
 }
 
 // findUnreadable collects what the core knows.
 func (p *pg) findUnreadable(head string, h layers.Head) *unreadable {
-	u := &unreadable{objects: p.objects, ranges: map[string]lostdata.Ranges{}}
+	u := &unreadable{objects: p.objects, ranges: map[string]lostdata.Ranges{}, stranded: map[string]lostdata.Ranges{}}
 	add := func(name string) {
 		u.ranges[name] = p.objects.Lost(name).Union(p.coder.LostRanges(name))
+		u.stranded[name] = p.coder.StrandedRanges(name)
 		if p.repairs.Unfound(name) {
 			u.unfound = append(u.unfound, name)
 		}
-		if len(u.ranges[name]) > 0 || p.repairs.Unfound(name) {
+		if len(u.ranges[name])+len(u.stranded[name]) > 0 || p.repairs.Unfound(name) || p.objects.Revived(name) {
 			u.names = append(u.names, name)
 		}
 	}
@@ -90,12 +116,23 @@ func (u *unreadable) readBadBlocks() {
 	}
 }
 
-// readUnreadable answers ObjUnreadable, or returns false if it must wait.
+// revived returns all bytes of an object if it is from an older copy of the PG.
+func (u *unreadable) revived(name string) []wire.Extent {
+	if !u.objects.Revived(name) {
+		return nil
+	}
+	return lostdata.Between(0, wire.MaxObjectBytes)
+}
+
+// readUnreadable answers ObjUnreadable, or returns false if it must wait. With Excl the step fails
+// while the lost data may still return. More in its result says that the other data may be outdated.
 func (p *pg) readUnreadable(q *op) bool {
 	m := q.msg
 	h, headErr := p.objects.Head(m.Object)
 	u := p.findUnreadable(m.Object, h)
+	undecided := m.Ops[0].Excl && slices.ContainsFunc(u.names, p.coder.MayReturn)
 	w := p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) {
+		outdated := false
 		v, err := layers.At(s, m.Object, h, cmp.Or(m.Snap, math.MaxUint64))
 		lost := lostdata.Between(0, wire.MaxObjectBytes) // without its records, every read fails
 		switch {
@@ -103,7 +140,11 @@ func (p *pg) readUnreadable(q *op) bool {
 		case v == nil:
 			w.errno = object.ENOENT
 			return
+		case undecided:
+			w.errno = object.EIO
+			return
 		default:
+			outdated = len(v.Select(u.revived)) > 0
 			u.readBadBlocks()
 			lost = v.Select(func(name string) []wire.Extent { return u.ranges[name] })
 			if m.Snap == 0 || h.Current(m.Snap) {
@@ -111,15 +152,56 @@ func (p *pg) readUnreadable(q *op) bool {
 			}
 		}
 		data := wire.PutExtents(lost)
-		w.results = []wire.ObjResult{{Data: data, DataLen: uint32(len(data))}}
+		w.results = []wire.ObjResult{{Data: data, DataLen: uint32(len(data)), More: outdated}}
 	})
 	return p.answerFromLayers(q, w)
 }
 
+const (
+	// maxRescuedBytes limits the stranded bytes that one ObjAcceptLoss holds. The next one goes on.
+	maxRescuedBytes = wire.MaxObjectBytes
+	// rescueEntryBytes is the most of them in one log entry.
+	rescueEntryBytes = 2 << 20
+)
+
+// limitRescue leaves out the stranded bytes for which there is no room.
+func (u *unreadable) limitRescue(fits func(bytes uint64) bool) {
+	total := uint64(0)
+	for _, name := range u.names {
+		n := u.stranded[name].Blocks().Bytes()
+		if total+n > maxRescuedBytes || !fits(total+n) {
+			delete(u.stranded, name)
+		} else {
+			total += n
+		}
+	}
+}
+
+// rescue plans to replicate the stranded bytes of an object. Until then they have no redundancy, and
+// the object counts as lost.
+func (u *unreadable) rescue(s layers.Store, name string) (changes []layers.Change, _ error) {
+	for _, e := range u.stranded[name] {
+		for off, end := e.Off, e.Off+e.Len; off < end; off += rescueEntryBytes {
+			data := make([]byte, min(end-off, rescueEntryBytes))
+			if err := s.Read(name, off, data); err != nil {
+				return nil, err
+			}
+			write := wire.ObjOp{Kind: wire.ObjWrite, Off: off, Data: data, DataLen: uint32(len(data))}
+			changes = append(changes, layers.Change{Name: name, Muts: []wire.ObjOp{write}})
+		}
+	}
+	return changes, nil
+}
+
 // accept plans ObjAcceptLoss, in a job outside the core.
-func (u *unreadable) accept() (changes []layers.Change) {
+func (u *unreadable) accept(s layers.Store) (changes []layers.Change, _ error) {
 	u.readBadBlocks()
 	for _, name := range u.names {
+		rescued, err := u.rescue(s, name)
+		if err != nil {
+			return nil, err
+		}
+		changes = append(changes, rescued...)
 		c := layers.Change{Name: name}
 		st, _ := u.objects.Stat(name)
 		for _, e := range u.ranges[name].Within(0, st.Size) {
@@ -128,12 +210,14 @@ func (u *unreadable) accept() (changes []layers.Change) {
 		if len(u.objects.Lost(name)) > 0 {
 			c.Muts = append(c.Muts, lostdata.Ranges(nil).Step())
 		}
-		if st.Size == 0 && len(u.ranges) == 1 { // it was made only for marks past the end of its file
+		if u.objects.Revived(name) {
+			c.Muts = append(c.Muts, wire.ObjOp{Kind: wire.ObjRmXattr, Key: lostdata.RevivedXattr})
+		} else if st.Size == 0 && len(u.ranges) == 1 { // it was made only for marks past the end of its file
 			c.Muts = []wire.ObjOp{{Kind: wire.ObjRemove}}
 		}
 		if len(c.Muts) > 0 {
 			changes = append(changes, c)
 		}
 	}
-	return changes
+	return changes, nil
 }

@@ -174,7 +174,8 @@ func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
 		}), true
 	case len(m.Ops) == 1 && first.Kind == wire.ObjAcceptLoss:
 		damage := p.findUnreadable(m.Object, head)
-		return p.withLayers(q, object.Outside, func(w *layerWork, _ layers.Store) { w.changes = damage.accept() }), true
+		damage.limitRescue(func(bytes uint64) bool { return p.mayPreserve(m, bytes) })
+		return p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) { w.changes, w.err = damage.accept(s) }), true
 	case len(muts) == 0 || m.Keep == nil && len(head.Layers) == 0:
 		return nil, false
 	default:

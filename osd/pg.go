@@ -47,6 +47,7 @@ type pg struct {
 	peering   *reconcile.Primary
 	source    *recovery.Source
 	lostCount *lostcount.Counter
+	metMarks  bool // a listing or a read has met lost data
 
 	// The side of members and learners.
 	receiver   *replication.Replica

@@ -32,6 +32,7 @@ func (p *pg) read(q *op) bool {
 	if needsShards(view) {
 		return p.referToHolders(q, &x) || p.fetchAside(q, view)
 	}
+	p.metMarks = p.metMarks || x.Lost
 	if x.Errno == object.EIO && !x.Lost && !lacksShards(view) && p.repairs.Repair(q.msg.Object) {
 		q.why = whyHeal
 		return false

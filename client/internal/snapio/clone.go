@@ -110,15 +110,37 @@ func (c *cloneOp) copyAndWrite() (objecter.Result, error) {
 func (c *cloneOp) copyObject() error {
 	c.copies <- struct{}{}
 	defer func() { <-c.copies }()
-	r, err := c.readOrigins([]wire.ObjOp{{Kind: wire.ObjExtents, Len: wire.MaxCloneObject}, {Kind: wire.ObjRead, Len: wire.MaxCloneObject}})
-	if err != nil || r.Errno == notFound {
+	steps, err := c.planCopy()
+	if errors.Is(err, syscall.EIO) {
+		steps, err = c.planDamagedCopy()
+	}
+	if errors.Is(err, syscall.ENOENT) { // it is a hole in all origins
+		return nil
+	} else if err != nil {
 		return err
-	} else if r.Errno != 0 {
+	}
+	if err := failureOf(c.call(c.obj, steps, c.opt)); !errors.Is(err, syscall.EEXIST) {
+		return err
+	}
+	return nil
+}
+
+func failureOf(r objecter.Result, err error) error {
+	if err == nil && r.Errno != 0 {
 		return syscall.Errno(r.Errno)
+	}
+	return err
+}
+
+// planCopy returns the steps that create the object with the data of its origin.
+func (c *cloneOp) planCopy() ([]wire.ObjOp, error) {
+	r, err := c.readOrigins([]wire.ObjOp{{Kind: wire.ObjExtents, Len: wire.MaxCloneObject}, {Kind: wire.ObjRead, Len: wire.MaxCloneObject}})
+	if err := failureOf(r, err); err != nil {
+		return nil, err
 	}
 	extents, err := wire.Extents(r.Ops[0].Data)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	data, ops := r.Ops[1].Data, []wire.ObjOp{{Kind: wire.ObjCreate, Excl: true}}
 	for i, e := range extents[:min(len(extents), wire.MaxObjOps-1)] {
@@ -128,10 +150,7 @@ func (c *cloneOp) copyObject() error {
 		}
 		ops = append(ops, objio.Write(e.Off, data[min(e.Off, end):end]))
 	}
-	if r, err = c.call(c.obj, ops, c.opt); err == nil && r.Errno != 0 && r.Errno != uint32(syscall.EEXIST) {
-		return syscall.Errno(r.Errno)
-	}
-	return err
+	return ops, nil
 }
 
 // list merges the listings of the file and its origins.

@@ -19,6 +19,7 @@ type filler struct {
 	fresh   bool            // the store does not have it
 	edited  bool            // its record
 	lost    lostdata.Ranges // among the blocks that it has taken
+	revived bool            // some of those blocks are from an older copy of the PG
 	changes []Change
 	bytes   int // in the last change
 }
@@ -57,6 +58,9 @@ func (f *filler) finish() []Change {
 		}
 		f.add(lost.Step(), 0)
 	}
+	if f.revived {
+		f.add(lostdata.RevivedStep(), 0)
+	}
 	if f.edited {
 		f.add(f.layer.store(), 0)
 	}
@@ -70,8 +74,10 @@ func (f *filler) copyBlocks(source string, off, end uint64) error {
 	}
 	off, end = off/blockBytes*blockBytes, min((end+blockBytes-1)/blockBytes*blockBytes, f.Size)
 	lost := lostOf(f.store, source)
+	_, revived := f.store.Xattr(source, lostdata.RevivedXattr)
 	for from, to := range runs(off, end, func(block uint64) bool { return !f.Blocks.has(block) }) {
 		f.lost = f.lost.Union(lost.Within(from, to-from))
+		f.revived = f.revived || revived
 		for at, stop := range stored(f.store.Extents(source), from, to) {
 			if err := f.copyBytes(source, at, stop, changeBytes); err != nil {
 				return err

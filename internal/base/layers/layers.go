@@ -103,7 +103,9 @@ func lostOf(s Store, name string) lostdata.Ranges {
 
 // OwnXattrs returns those of a head without its records.
 func OwnXattrs(all []wire.KV) []wire.KV {
-	return slices.DeleteFunc(slices.Clone(all), func(kv wire.KV) bool { return kv.Key == HeadXattr || kv.Key == lostdata.Xattr })
+	return slices.DeleteFunc(slices.Clone(all), func(kv wire.KV) bool {
+		return kv.Key == HeadXattr || kv.Key == lostdata.Xattr || kv.Key == lostdata.RevivedXattr
+	})
 }
 
 // bitmap is a set of block numbers.

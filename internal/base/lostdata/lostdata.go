@@ -13,6 +13,14 @@ import (
 // Xattr holds the record.
 const Xattr = "lost"
 
+// RevivedXattr marks an object or layer with data from an older copy of its PG. Reads of it succeed.
+const RevivedXattr = "revived"
+
+// RevivedStep returns the step that sets RevivedXattr.
+func RevivedStep() wire.ObjOp {
+	return wire.ObjOp{Kind: wire.ObjSetXattr, Key: RevivedXattr, Data: []byte{1}, DataLen: 1}
+}
+
 // MaxRanges limits a record. It is the number of blocks of the largest object.
 const MaxRanges = wire.MaxObjectBytes / blockBytes
 

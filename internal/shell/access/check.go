@@ -146,7 +146,11 @@ func (p *peer) checkObjectOp(m *wire.OSDOp) *denial {
 	}
 	for i := range m.Ops {
 		switch kind := m.Ops[i].Kind; kind {
-		case wire.ObjRead, wire.ObjStat, wire.ObjExtents, wire.ObjList, wire.ObjAssertVersion:
+		case wire.ObjRead, wire.ObjStat, wire.ObjExtents, wire.ObjList, wire.ObjAssertVersion, wire.ObjUnreadable:
+		case wire.ObjMarkLost: // a clone copies the losses of its origin
+			if first := &m.Ops[0]; first.Kind != wire.ObjCreate || !first.Excl {
+				return p.deny(syscall.EACCES, "may use the object operation %v only on a new object", kind)
+			}
 		case wire.ObjWrite, wire.ObjZero, wire.ObjRemove, wire.ObjCreate:
 			if p.id.ReadOnly {
 				return p.deny(syscall.EROFS, "is read-only")

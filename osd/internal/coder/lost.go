@@ -45,23 +45,45 @@ func (c *Coder) lostNames(count uint64) []string {
 	return names
 }
 
-// LostRanges returns the bytes of an object that cannot be read for lack of shards: those of the
-// missing data shards, if too few others are left to rebuild them.
-func (c *Coder) LostRanges(name string) (lost []wire.Extent) {
+// LostRanges returns the bytes of an object that cannot be read for lack of shards.
+func (c *Coder) LostRanges(name string) []wire.Extent {
+	lost, _ := c.divideLost(name)
+	return lost
+}
+
+// StrandedRanges returns the other coded bytes of a lost object.
+func (c *Coder) StrandedRanges(name string) []wire.Extent {
+	_, readable := c.divideLost(name)
+	return readable
+}
+
+// divideLost divides the coded bytes of an object that has too few shards left to rebuild any. Those
+// of the missing data shards are lost, and the others are readable.
+func (c *Coder) divideLost(name string) (lost, readable []wire.Extent) {
 	if !c.Lost(name) {
-		return nil
+		return nil, nil
 	}
 	m, err := c.Objects.BlockMap(name)
 	if err != nil {
-		return []wire.Extent{{Len: wire.MaxObjectBytes}}
+		return []wire.Extent{{Len: wire.MaxObjectBytes}}, nil
 	}
 	missing := func(p blockmap.Part) bool {
 		return len(c.sound(m.Shards[p.Shard:p.Shard+1], c.damagedIDs(name), down)) == 0
 	}
 	for from, to := range m.Runs(0, m.Size) {
+		run := wire.Extent{Off: from, Len: to - from}
 		if slices.ContainsFunc(m.Parts(from, to), missing) {
-			lost = append(lost, wire.Extent{Off: from, Len: to - from})
+			lost = append(lost, run)
+		} else {
+			readable = append(readable, run)
 		}
 	}
-	return lost
+	return lost, readable
+}
+
+// MayReturn reports whether a lost object has shards on OSDs that are out, but still have their disks.
+func (c *Coder) MayReturn(name string) bool {
+	m, err := c.Objects.BlockMap(name)
+	isOut := func(s blockmap.Shard) bool { return c.holderState(s.Holder) == out }
+	return err == nil && c.Lost(name) && slices.ContainsFunc(m.Shards, isOut)
 }

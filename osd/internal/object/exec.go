@@ -209,7 +209,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 			return EINVAL
 		}
 	case wire.ObjMarkLost:
-		return x.markLost(op.Off, op.Len)
+		return x.markLost(op.Off, op.Len, op.Excl)
 	case wire.ObjList:
 		return x.c.listFile(x.name, op, r)
 	case wire.ObjWrite, wire.ObjAppend:

@@ -27,8 +27,14 @@ func (c *Collection) LostWithinSize(name string) bool {
 	return lost[0].Off < st.Size
 }
 
-// markLost executes ObjMarkLost. It changes no stored byte.
-func (x *exec) markLost(size, end uint64) uint32 {
+// Revived reports whether an object has data from an older copy of its PG.
+func (c *Collection) Revived(name string) bool {
+	_, marked := c.store.Xattr(c.pg, name, lostdata.RevivedXattr)
+	return marked
+}
+
+// markLost executes ObjMarkLost. It changes no stored byte. With revived, those bytes may be outdated.
+func (x *exec) markLost(size, end uint64, revived bool) uint32 {
 	if size > end || end > wire.MaxObjectBytes {
 		return EINVAL
 	}
@@ -37,6 +43,9 @@ func (x *exec) markLost(size, end uint64) uint32 {
 		data = lostdata.Ranges(x.c.store.Extents(x.c.pg, x.name)).Within(0, x.size)
 	}
 	lost := x.lost.Union(lostdata.Holes(data, end))
+	if revived && len(data) > 0 {
+		x.mut(lostdata.RevivedStep())
+	}
 	if size > x.size {
 		x.mut(wire.ObjOp{Kind: wire.ObjTruncate, Off: size})
 		x.size = size
