@@ -95,7 +95,7 @@ func (m *Model) mendRecord(n *name) {
 			return
 		}
 	}
-	m.removeName(n)
+	m.loseName(n)
 }
 
 // rehome gives a directory of rank by an inode again; what it contains is in its object.
@@ -164,7 +164,7 @@ func (m *Model) fixDangling(n *name) func() {
 	ino := n.rec.Ino
 	by := m.takenBy(ino)
 	if n.rec.Type != modeDir || by == wire.NoRank && !m.hasContents(ino) {
-		return func() { m.removeName(n) }
+		return func() { m.loseName(n) }
 	}
 	if l := m.placeOf(ino); by == wire.NoRank && l != nil {
 		by = l.Rank

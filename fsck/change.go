@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -38,6 +39,9 @@ func (m *Model) Changes() (out []Change) {
 		obj := wire.ObjectID{Pool: m.p.MetaPool, Name: mds.DirObjectName(d.ino)}
 		c := Change{Object: obj}
 		last := Change{Object: obj, Xattrs: mds.HeaderXattrs(&d.hdr)}
+		if d.doubt != 0 {
+			last.Xattrs = append(last.Xattrs, wire.KV{Key: lostdata.IncompleteXattr, Val: []byte{byte(d.doubt)}})
+		}
 		size := 0
 		for _, n := range sortedNames(d) {
 			if n.null() {

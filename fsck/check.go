@@ -309,7 +309,7 @@ func (m *Model) checkDirs() {
 			continue
 		}
 		if d == nil || !d.object && !d.journal && !d.write {
-			m.find(DirMissing, ino.String(), m.pathOf(ino), func() { m.makeDir(ino) }, "object %s does not exist", mds.DirObjectName(ino))
+			m.find(DirMissing, ino.String(), m.pathOf(ino), func() { m.replaceDir(ino) }, "object %s does not exist", mds.DirObjectName(ino))
 		}
 	}
 	for _, d := range m.sortedDirs() {

@@ -3,6 +3,7 @@ package fsck
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -129,6 +130,7 @@ func (m *Model) lostFound(top *dir) *dir {
 // lostName is a free name there.
 func (m *Model) lostName(top *dir, ino wire.Ino) string {
 	d := m.lostFound(top)
+	d.doubt = lostdata.HasOrphans
 	what := mds.StrayName(ino)
 	for d.named(what) != nil || slices.Contains(d.far, d.owner(what)) {
 		what += "_"

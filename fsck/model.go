@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
@@ -82,6 +83,7 @@ type Model struct {
 	setIndex map[wire.Ino]*mds.IndexRecord // nil value: the line goes
 	cut      []DataChange
 	drop     []wire.ObjectID
+	guessed  []*mds.InodeRecord // files that it has made of their data objects
 
 	amendments   map[wire.Rank]*mds.EntryRecord
 	ownersBefore map[wire.Ino]wire.Rank // of the directories of running ranks
@@ -109,6 +111,7 @@ type dir struct {
 
 	write  bool // a repair changed it
 	remove bool
+	doubt  lostdata.Doubt // that a repair leaves; 0: none
 }
 
 // name is one name of a directory; of kind null it is a name that the journal took away.

@@ -3,6 +3,7 @@ package fsck
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -188,6 +189,9 @@ func (m *Model) rebuildHeader(d *dir) {
 
 func (m *Model) recount(d *dir) {
 	names := d.all()
+	if d.hdr.Entries > uint64(len(names))+d.foldedAll().Names {
+		d.lostNames()
+	}
 	d.hdr.Entries, d.hdr.Subdirs = uint64(len(names))+d.foldedAll().Names, d.foldedAll().Subdirs
 	for _, n := range names {
 		if n.bad == "" && n.rec.Type == modeDir {
@@ -200,6 +204,12 @@ func (m *Model) recount(d *dir) {
 func (m *Model) raise(d *dir, version uint64) {
 	d.hdr.Version = version
 	d.touch()
+}
+
+// replaceDir gives a directory an empty object in place of its lost one.
+func (m *Model) replaceDir(ino wire.Ino) {
+	m.makeDir(ino)
+	m.dir(ino).lostNames()
 }
 
 func (m *Model) makeDir(ino wire.Ino) {
@@ -253,7 +263,31 @@ func (m *Model) adoptData(ino wire.Ino) {
 	in.Pool, in.ObjectSize = layout.Pool, layout.ObjectSize
 	in.Size = endOf(m.data[ino], layout)
 	in.Reach, in.Sparse = in.Size, true
+	m.guessed = append(m.guessed, in)
 	m.addHome(m.lostFound(top), m.lostName(top, ino), in)
+}
+
+// Guessed yields the files that Repair has made of their data objects. The caller must mark the doubtful
+// ones before it calls Changes.
+func (m *Model) Guessed(yield func(*mds.InodeRecord, []Block) bool) {
+	for _, in := range m.guessed {
+		if !yield(in, m.data[in.Ino]) {
+			return
+		}
+	}
+}
+
+// lostNames puts a directory on the list of damage, unless only ranks use it.
+func (d *dir) lostNames() {
+	if d.ino == wire.RootIno || d.ino >= wire.FirstFreeIno {
+		d.doubt = lostdata.MayLackNames
+	}
+}
+
+// loseName removes a name whose file is gone or unknown.
+func (m *Model) loseName(n *name) {
+	n.dir.lostNames()
+	m.removeName(n)
 }
 
 // cutData removes what lies behind a byte.

@@ -131,5 +131,8 @@ func (m *Model) FinishSalvage(s *Salvage) (entries []*mds.EntryRecord, lost []Fi
 // written data, since a truncation removes objects only once it is journaled.
 func (m *Model) keepData(h *name, end uint64) {
 	in := h.rec.Inode
+	if in.Size+in.Reach == 0 { // a lost entry may have given it another layout, or made it a clone
+		m.guessed = append(m.guessed, in)
+	}
 	m.rewrite(h, func() { in.Size, in.Reach, in.Sparse, in.Inline = end, max(in.Reach, end), true, nil })
 }

@@ -180,12 +180,13 @@ func (d *disaster) wantWholeOrListed() {
 	reader, list := d.mount("client2"), d.listed()
 	var whole, unreadable int
 	for name, want := range d.files {
+		got, err := os.ReadFile(filepath.Join(reader.Dir, "mnt", name))
 		listed := slices.ContainsFunc(list, func(h walk.Hurt) bool {
-			lostBelow := h.Cause == walk.CauseDirectory || h.Cause == walk.CauseNamesLost
+			lostBelow := h.Cause == walk.CauseDirectory || h.Cause == walk.CauseNamesLost && errors.Is(err, syscall.ENOENT)
 			return h.Path == name || lostBelow && strings.HasPrefix(name, strings.TrimSuffix(h.Path, "/")+"/") ||
 				h.Cause == walk.CauseSnapshotsLost && strings.Contains(name, "/.snap/")
 		})
-		switch got, err := os.ReadFile(filepath.Join(reader.Dir, "mnt", name)); {
+		switch {
 		case err == nil && bytes.Equal(got, want):
 			whole++
 		case err == nil:

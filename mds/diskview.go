@@ -215,3 +215,11 @@ func decodeView[V, R any](b []byte, decode func([]byte) (R, error)) (view V, err
 func LayoutOf(in *InodeRecord) wire.Layout {
 	return (&record.Inode{Pool: in.Pool, ObjectSize: in.ObjectSize, Xattrs: in.Xattrs}).Layout()
 }
+
+// SetLayout changes the layout of a stored inode, for tools.
+func SetLayout(in *InodeRecord, l wire.Layout) {
+	v := record.Inode{Mode: in.Mode, Xattrs: in.Xattrs}
+	v.SetLayout(l)
+	in.Pool, in.ObjectSize = v.Pool, v.ObjectSize
+	in.Xattrs = v.Xattrs
+}

@@ -107,7 +107,8 @@ func damageAcceptCmd() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{Use: "accept PATH…|--all", Short: "Let lost data read as zeros",
 		Long: `Replaces the lost ranges of the files at or below each PATH by holes. Snapshots and clones
-that share that data change too. This cannot be undone. Paths are those of damage ls.`}
+that share that data change too. Files whose content a repair has guessed become readable as they
+are. This cannot be undone. Paths are those of damage ls.`}
 	cmd.Flags().BoolVar(&all, "all", false, "accept every loss, that of the snapshot table too")
 	return withDamageFlags(cmd, func(cmd *cobra.Command, env *connect.Env, paths []string, prog walk.Progress) (*walk.Accepted, string, error) {
 		if all == (len(paths) > 0) {

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/fsck"
+	"github.com/capstan-fs/capstan/fsck/internal/guess"
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,6 +30,13 @@ type Hurt struct {
 	Note    string `json:"note,omitempty"`
 
 	objects []wire.ObjectID // that it reads its damaged ranges from
+	mark    objectMark      // that keeps a directory on the list
+}
+
+// objectMark is an xattr of a metadata object.
+type objectMark struct {
+	object wire.ObjectID
+	xattr  string
 }
 
 // Range is a part of a file.
@@ -48,6 +57,8 @@ const (
 	CauseDirectory     Cause = "directory"
 	CauseNamesLost     Cause = "names-lost"
 	CauseRecordLost    Cause = "record-lost"
+	CauseGuessed       Cause = "content-guessed"
+	CauseRevived       Cause = "older-copy"
 	CauseSnapshotsLost Cause = "snapshots-lost"
 	CauseObject        Cause = "metadata-object"
 )
@@ -82,6 +93,7 @@ type survey struct {
 	prog    Progress
 	mu      sync.Mutex
 	objects map[wire.Ino]map[uint64]*hurtObject
+	rebuilt map[wire.Ino]bool // live inodes that a repair has made up
 	lines   []Hurt
 }
 
@@ -103,9 +115,13 @@ func takeSurvey(ctx context.Context, o DamagedObjects, p fsck.Params, prog Progr
 	if prog == nil {
 		prog = func(string, int, int) {}
 	}
-	s := &survey{live: l, prog: prog, objects: map[wire.Ino]map[uint64]*hurtObject{}, lines: []Hurt{}}
+	s := &survey{live: l, prog: prog, objects: map[wire.Ino]map[uint64]*hurtObject{}, rebuilt: map[wire.Ino]bool{}, lines: []Hurt{}}
+	list := o.ListDamaged
+	if p.Snapshots { // a clone may have copied lost ranges into a PG that knows of no damage
+		list = o.List
+	}
 	for _, pool := range append(l.dataPools(), p.MetaPool) {
-		err := o.ListDamaged(ctx, pool, func(objs []wire.PGObject, done, total int) {
+		err := list(ctx, pool, func(objs []wire.PGObject, done, total int) {
 			s.takeObjects(pool, objs)
 			prog("listing damaged objects", done, total)
 		})
@@ -113,10 +129,10 @@ func takeSurvey(ctx context.Context, o DamagedObjects, p fsck.Params, prog Progr
 			return nil, err
 		}
 	}
-	whole, err := s.findInSnapshots(ctx)
-	if err == nil {
-		err = s.findLive(ctx)
+	if err := s.findLive(ctx); err != nil {
+		return nil, err
 	}
+	whole, err := s.findInSnapshots(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -160,10 +176,15 @@ func (s *survey) concerns(ino wire.Ino, origins []wire.Origin) bool {
 	return s.objects[ino] != nil || slices.ContainsFunc(origins, func(o wire.Origin) bool { return s.objects[o.Ino] != nil })
 }
 
+// isGuessed reports whether a snapshot hides the layout of a regular file.
+func isGuessed(st *wire.InodeStat) bool { return st.FileLayout().ObjectSize == 0 }
+
 // findInSnapshots returns the newest undamaged version of each file that the damage concerns.
 func (s *survey) findInSnapshots(ctx context.Context) (whole map[wire.Ino]string, _ error) {
 	var files []snapFile
-	match := func(st *wire.InodeStat) bool { return s.concerns(st.Ino, st.Origins) }
+	match := func(st *wire.InodeStat) bool {
+		return s.concerns(st.Ino, st.Origins) || s.rebuilt[st.Ino] || isGuessed(st)
+	}
 	if err := s.eachSnapshotFile(ctx, s.prog, match, func(f snapFile) { files = append(files, f) }); err != nil {
 		return nil, err
 	}
@@ -173,6 +194,9 @@ func (s *survey) findInSnapshots(ctx context.Context) (whole map[wire.Ino]string
 		line := Hurt{Path: f.path, In: inSnapshot}
 		if f.stat == nil {
 			line.Cause, line.Note = CauseDirectory, f.unreadable.Error()
+		} else if isGuessed(f.stat) {
+			line.Ino = f.stat.Ino
+			line.Cause, line.Note = CauseGuessed, "the snapshot was taken before the guess was accepted"
 		} else if len(f.stat.InlineData) == 0 {
 			err = s.findRanges(ctx, &line, version{f.stat.Ino, f.row.ID, f.stat.FileLayout(), f.stat.Attr.Size, f.stat.Origins})
 		}
@@ -209,11 +233,12 @@ func (s *survey) findLive(ctx context.Context) error {
 			return false, nil
 		}
 		origins, _, err := mds.SnapshotsOf(rec.Inode)
-		return s.concerns(rec.Ino, origins) || isRebuilt(rec.Inode), err
+		return s.concerns(rec.Ino, origins) || isRebuilt(rec.Inode) || guess.DoubtOf(rec.Inode) != "", err
 	})
 	if err != nil {
 		return err
 	}
+	s.names = inv.namespace
 	for _, at := range inv.places() {
 		rec := inv.records[at]
 		line, err := s.describe(ctx, rec.Inode)
@@ -221,9 +246,11 @@ func (s *survey) findLive(ctx context.Context) error {
 			return err
 		}
 		_, isFrag := mds.FragNumber(at.name)
-		if line.Cause == "" || isFrag || at.dir.IsStrayDir() && line.Cause == CauseRecordLost {
+		madeUp := line.Cause == CauseRecordLost || line.Cause == CauseGuessed
+		if line.Cause == "" || isFrag || at.dir.IsStrayDir() && madeUp && len(line.objects) == 0 {
 			continue
 		}
+		s.rebuilt[rec.Ino] = madeUp
 		for _, name := range inv.pathsOf(ctx, at, rec) {
 			named := line
 			named.Path, named.Note = name.path, cmp.Or(name.note, line.Note)
@@ -233,12 +260,18 @@ func (s *survey) findLive(ctx context.Context) error {
 	for _, dir := range slices.Sorted(maps.Keys(inv.hurt)) {
 		s.addDirectory(ctx, inv, dir)
 	}
-	for _, dir := range inv.incomplete {
-		line := Hurt{Ino: dir, In: inLive, Cause: CauseNamesLost, Note: "it was rebuilt, and entries may be missing"}
-		if path, err := inv.pathOf(ctx, dir, 0); err == nil {
-			line.Path = cmp.Or(path, "/")
+	for dir, doubt := range inv.incomplete {
+		line := Hurt{Path: inv.pathOrNone(ctx, dir), Ino: dir, In: inLive, Cause: CauseNamesLost,
+			Note: "entries may be missing or outdated", mark: objectMark{s.dirObject(dir), lostdata.IncompleteXattr}}
+		if doubt == lostdata.HasOrphans {
+			line.Note = "fsck has put files and directories here that had lost their names"
 		}
 		s.lines = append(s.lines, line)
+	}
+	for _, rank := range rankNumbers(s.p) {
+		if err := s.addSalvaged(ctx, inv, rank); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -257,7 +290,13 @@ func (s *survey) describe(ctx context.Context, in *mds.InodeRecord) (Hurt, error
 		line.Ino, line.Cause, line.Note = in.Ino, cmp.Or(line.Cause, CauseRecordLost), "its owner, mode, times and xattrs are lost"
 		if in.Target == lostTarget {
 			line.Note = "only its name is left"
+		} else if in.Mode&syscall.S_IFMT == syscall.S_IFREG {
+			line.Note += ", and so is any hole at its end"
 		}
+	}
+	if doubt := guess.DoubtOf(in); doubt != "" {
+		line.Ino, line.Size = in.Ino, in.Size
+		line.Cause, line.Note = CauseGuessed, doubt
 	}
 	return line, err
 }

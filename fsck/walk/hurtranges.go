@@ -29,6 +29,7 @@ type version struct {
 func (s *survey) findRanges(ctx context.Context, line *Hurt, v version) error {
 	// Like a client, it takes each object from the first of these that has it.
 	sources := slices.Insert(slices.Clone(v.origins), 0, wire.Origin{Ino: v.ino, Snap: v.snap, Size: v.size})
+	var revived []wire.ObjectID
 	indexes := map[uint64]bool{}
 	for _, from := range sources {
 		for index := range s.objects[from.Ino] {
@@ -41,7 +42,7 @@ func (s *survey) findRanges(ctx context.Context, line *Hurt, v version) error {
 			if limit == 0 {
 				break
 			}
-			extents, err := s.unreadable(ctx, wire.DataObject(v.layout.Pool, from.Ino, index), from.Snap)
+			extents, outdated, err := s.unreadable(ctx, wire.DataObject(v.layout.Pool, from.Ino, index), from.Snap)
 			if errors.Is(err, syscall.ENOENT) {
 				continue
 			} else if err != nil {
@@ -49,25 +50,36 @@ func (s *survey) findRanges(ctx context.Context, line *Hurt, v version) error {
 			}
 			if o := s.objects[from.Ino][index]; o != nil {
 				s.addRanges(line, v, o, index, extents, limit)
+				if outdated {
+					revived = append(revived, o.id)
+				}
 			}
 			break
 		}
 	}
 	line.Ranges = mergeRanges(line.Ranges)
+	if len(revived) > 0 {
+		line.Ino, line.Size = v.ino, v.size
+		line.Cause = cmp.Or(line.Cause, CauseRevived)
+		line.Note = "it has data from an older copy of a PG, which may lack later writes"
+		line.objects = append(line.objects, revived...)
+	}
 	return nil
 }
 
-func (s *survey) unreadable(ctx context.Context, obj wire.ObjectID, snap wire.SnapID) ([]wire.Extent, error) {
+// unreadable also reports whether the rest of the object may be outdated.
+func (s *survey) unreadable(ctx context.Context, obj wire.ObjectID, snap wire.SnapID) ([]wire.Extent, bool, error) {
 	e, res, err := s.doOp(ctx, mds.ObjectOp{Obj: obj, Ops: []wire.ObjOp{{Kind: wire.ObjUnreadable}}, Snap: snap})
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("ask for the damage of %v: %w", obj, err)
+		return nil, false, fmt.Errorf("ask for the damage of %v: %w", obj, err)
 	case syscall.Errno(e) == syscall.EINVAL: // an OSD of 0.3.0 cannot tell
-		return []wire.Extent{{Len: wire.MaxObjectBytes}}, nil
+		return []wire.Extent{{Len: wire.MaxObjectBytes}}, false, nil
 	case e != 0:
-		return nil, fmt.Errorf("ask for the damage of %v: %w", obj, syscall.Errno(e))
+		return nil, false, fmt.Errorf("ask for the damage of %v: %w", obj, syscall.Errno(e))
 	}
-	return wire.Extents(res[0].Data)
+	extents, err := wire.Extents(res[0].Data)
+	return extents, res[0].More, err
 }
 
 // addRanges adds the extents of an object, as far as they lie below limit.
@@ -108,12 +120,13 @@ func mergeRanges(ranges []Range) (merged []Range) {
 type Accepted struct {
 	Zeroed      []Hurt `json:"zeroed"`   // with the clones and snapshots that share the data
 	Left        []Hurt `json:"left"`     // selected, but not a loss of data that zeros could replace
-	Unlisted    []Hurt `json:"unlisted"` // directories that count as complete now
+	Unlisted    []Hurt `json:"unlisted"` // directories and files that count as right now
 	FreedLayers int    `json:"freed_layers"`
 }
 
 // AcceptDamage replaces the lost data of the files at or below some paths by holes. With no path it
-// does so everywhere, and frees the old data of snapshots that were lost with their table.
+// does so everywhere, and frees the old data of snapshots that were lost with their table. It leaves
+// guessed files, whose inodes only a rank can change.
 func AcceptDamage(ctx context.Context, o DamagedObjects, p fsck.Params, paths []string, prog Progress) (*Accepted, error) {
 	s, err := takeSurvey(ctx, o, p, prog)
 	if err != nil {
@@ -129,11 +142,13 @@ func AcceptDamage(ctx context.Context, o DamagedObjects, p fsck.Params, paths []
 		case line.Cause == CauseSnapshotsLost:
 			done.FreedLayers, err = s.forgetLostSnapshots(ctx)
 		case line.Cause == CauseNamesLost:
-			dir := wire.ObjectID{Pool: p.MetaPool, Name: mds.DirObjectName(line.Ino)}
-			err = s.change(ctx, mds.ObjectOp{Obj: dir, Ops: []wire.ObjOp{{Kind: wire.ObjRmXattr, Key: incompleteXattr}}})
+			err = s.unmark(ctx, line.mark)
 			done.Unlisted = append(done.Unlisted, line)
 		case len(line.objects) == 0 || line.Cause == CauseUndecided:
 			done.Left = append(done.Left, line)
+		case line.Cause == CauseGuessed && line.Path != "":
+			done.Left = append(done.Left, line)
+			fallthrough
 		default:
 			for _, obj := range line.objects {
 				objects[obj] = true
@@ -145,7 +160,7 @@ func AcceptDamage(ctx context.Context, o DamagedObjects, p fsck.Params, paths []
 	}
 	for _, byIndex := range s.objects {
 		for _, o := range byIndex {
-			if len(paths) == 0 && !o.certain { // marks past the end of a file
+			if len(paths) == 0 && !o.certain { // revived, or marked past the end of a file
 				objects[o.id] = true
 			}
 		}
@@ -154,11 +169,24 @@ func AcceptDamage(ctx context.Context, o DamagedObjects, p fsck.Params, paths []
 		return s.change(ctx, mds.ObjectOp{Obj: obj, Ops: []wire.ObjOp{{Kind: wire.ObjAcceptLoss}}})
 	})
 	for _, line := range s.lines {
-		if slices.ContainsFunc(line.objects, func(obj wire.ObjectID) bool { return objects[obj] }) {
+		switch {
+		case !slices.ContainsFunc(line.objects, func(obj wire.ObjectID) bool { return objects[obj] }):
+		case len(line.Ranges) == 0 && line.Path != "":
+			done.Unlisted = append(done.Unlisted, line)
+		default:
 			done.Zeroed = append(done.Zeroed, line)
 		}
 	}
 	return done, err
+}
+
+// unmark may be repeated, since several lines can have one mark.
+func (s *survey) unmark(ctx context.Context, m objectMark) error {
+	err := s.change(ctx, mds.ObjectOp{Obj: m.object, Ops: []wire.ObjOp{{Kind: wire.ObjRmXattr, Key: m.xattr}}})
+	if errors.Is(err, syscall.ENODATA) {
+		return nil
+	}
+	return err
 }
 
 // selectLines fails if a path has no damage.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/fsck/internal/extsort"
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -31,18 +32,20 @@ type inventory struct {
 	indexes    []uint64   // the sound objects of the index, in order
 	mu         sync.Mutex
 	objectless map[wire.Ino]place
-	incomplete []wire.Ino // see incompleteXattr
+	incomplete map[wire.Ino]lostdata.Doubt
 }
 
 // export is the name of a subtree root, and the rank that has this name.
 type export struct {
 	place
 	by wire.Rank
+	to wire.Rank // has the subtree
 }
 
 // hurtDir is a dirfrag that a rank cannot read whole.
 type hurtDir struct {
 	missing    bool // it has no object
+	partial    bool // its object may lack records
 	badHeader  bool
 	badNames   []string // their records
 	unreadable error    // no part of it can be read
@@ -60,7 +63,7 @@ func (l *live) takeInventory(ctx context.Context, prog Progress, keep selector) 
 	for try := 0; ; try++ {
 		inv := &inventory{namespace: newNamespace(l.Objects, l.p), records: map[place]*mds.DentryRecord{},
 			hurt: map[wire.Ino]*hurtDir{}, headers: map[wire.Ino]mds.HeaderRecord{}, exports: map[wire.Ino]export{},
-			objectless: map[wire.Ino]place{}}
+			objectless: map[wire.Ino]place{}, incomplete: map[wire.Ino]lostdata.Doubt{}}
 		err := inv.read(ctx, l, prog, keep)
 		if journal, damaged := errors.AsType[*damage](err); damaged {
 			return nil, fmt.Errorf("%w: %w", ErrJournalDamaged, journal)
@@ -141,8 +144,10 @@ func (inv *inventory) takePage(ctx context.Context, dir wire.Ino, p page, keep s
 	if _, err := mds.DecodeHeader(p.xattrs); p.first && err != nil {
 		inv.locked(func() { inv.hurtDir(dir).badHeader = true })
 	}
-	if p.first && slices.ContainsFunc(p.xattrs, func(kv wire.KV) bool { return kv.Key == incompleteXattr }) {
-		inv.locked(func() { inv.incomplete = append(inv.incomplete, dir) })
+	for _, kv := range p.xattrs {
+		if kv.Key == lostdata.IncompleteXattr && len(kv.Val) > 0 {
+			inv.locked(func() { inv.incomplete[dir] = lostdata.Doubt(kv.Val[0]) })
+		}
 	}
 	for _, kv := range p.pairs {
 		name, isDentry := mds.DentryName(kv.Key)
@@ -202,8 +207,11 @@ func (inv *inventory) takeRecords(ctx context.Context, e *mds.EntryRecord, keep 
 		if err != nil || rec.Version < inv.journaled[at].version || old != nil && rec.Version <= old.Version {
 			continue // takeEntry reports the error
 		}
-		if x.Delta != nil && old != nil && old.Inode != nil && rec.Inode != nil && old.Ino == rec.Ino && len(rec.Inode.Xattrs) == 0 {
-			rec.Inode.Xattrs = old.Inode.Xattrs // the entry has only edits, and they may include the layout
+		if x.Delta != nil && old != nil && old.Inode != nil && rec.Inode != nil && old.Ino == rec.Ino {
+			var history mds.RecordHistory // the entry has only the edits of long lists
+			history.Base(old)
+			history.Add(&rec, x.Delta)
+			rec.Inode.Backs, rec.Inode.Xattrs = history.Lists()
 		}
 		kept, err := keep(ctx, inv, at, &rec, false)
 		if err != nil {
@@ -227,7 +235,7 @@ func (inv *inventory) takeExports(rank wire.Rank, e *mds.EntryRecord) {
 	}
 	for _, m := range moves {
 		if m.State == mds.MoveExported && m.Named {
-			inv.exports[m.Ino] = export{place{m.Parent, m.Name}, rank}
+			inv.exports[m.Ino] = export{place{m.Parent, m.Name}, rank, m.Rank}
 		} else if inv.exports[m.Ino].by == rank {
 			delete(inv.exports, m.Ino)
 		}

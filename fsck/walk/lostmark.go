@@ -3,6 +3,7 @@ package walk
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"syscall"
 
@@ -39,4 +40,42 @@ func unmarkLost(pool uint32, ranks []wire.Rank) (changes []fsck.Change) {
 		changes = append(changes, fsck.Change{Object: headObject(pool, rank), Xattrs: []wire.KV{{Key: lostXattr}}})
 	}
 	return changes
+}
+
+// updatesLostXattr says, on the head object of a salvaged journal, which entries were lost. Nothing shows
+// what they had changed. So the rank's subtrees are on the list of damage until that is accepted.
+const updatesLostXattr = "fsck.updates_lost"
+
+// marks returns the steps that go with the header of the new journal.
+func (w *wreck) marks() []wire.ObjOp {
+	if len(w.gaps) == 0 && !w.noHead {
+		return []wire.ObjOp{markLost()}
+	}
+	return []wire.ObjOp{markLost(), setXattr(updatesLostXattr, []byte(w.summary()))}
+}
+
+// addSalvaged lists the subtrees of a rank that has updatesLostXattr.
+func (s *survey) addSalvaged(ctx context.Context, inv *inventory, rank wire.Rank) error {
+	head := headObject(s.p.MetaPool, rank)
+	res, err := inv.meta.do(ctx, head.Name, wire.ObjOp{Kind: wire.ObjGetXattr, Key: updatesLostXattr})
+	if errors.Is(err, syscall.ENODATA) {
+		return nil
+	} else if res == nil {
+		return err
+	}
+	var roots []string
+	for ino, named := range inv.exports {
+		if named.to == rank {
+			roots = append(roots, inv.pathOrNone(ctx, ino))
+		}
+	}
+	if rank == 0 || len(roots) == 0 || slices.Contains(roots, "") {
+		roots = []string{"/"}
+	}
+	note := fmt.Sprintf("recent changes below it may be lost with the journal of rank %d: %s", rank, res[0].Data)
+	slices.Sort(roots)
+	for _, root := range slices.Compact(roots) {
+		s.lines = append(s.lines, Hurt{Path: root, In: inLive, Cause: CauseNamesLost, Note: note, mark: objectMark{head, updatesLostXattr}})
+	}
+	return nil
 }

@@ -17,6 +17,11 @@ import (
 // losses are PGs that were given up.
 type losses []clustermap.Loss
 
+// closed returns those whose objects have yet to be rebuilt or marked.
+func (ls losses) closed() losses {
+	return slices.DeleteFunc(slices.Clone(ls), func(l clustermap.Loss) bool { return !l.Closed })
+}
+
 func (ls losses) cover(obj wire.ObjectID) bool {
 	return slices.ContainsFunc(ls, func(l clustermap.Loss) bool {
 		return l.PG.Pool == obj.Pool && clustermap.PGNumOf(obj.Name, l.PGNum) == l.PG.Num
@@ -192,7 +197,8 @@ func markStep(size, end uint64) wire.ObjOp {
 }
 
 // mark gives an absent object the history that the snapshots expect: it was made just before the first
-// of them, and shortened or removed after the last. An object that has survived loses nothing.
+// of them, and shortened or removed after the last. An object that has survived loses nothing, but is
+// marked as revived.
 func (m *marker) mark(ctx context.Context, ino wire.Ino, index uint64, x *fileExtent) error {
 	obj := wire.DataObject(x.layout.Pool, ino, index)
 	size, end, kept := x.layout.Below(index, x.size), x.layout.Below(index, x.end), x.layout.Below(index, x.kept)
@@ -203,10 +209,10 @@ func (m *marker) mark(ctx context.Context, ino wire.Ino, index uint64, x *fileEx
 	create := []wire.ObjOp{{Kind: wire.ObjCreate, Excl: true}, markStep(max(size, kept), max(end, kept))}
 	err := m.change(ctx, mds.ObjectOp{Obj: obj, Ops: create, Keep: born})
 	switch survived := errors.Is(err, syscall.EEXIST); {
-	case survived && end > 0:
-		return m.change(ctx, mds.ObjectOp{Obj: obj, Ops: []wire.ObjOp{markStep(size, end)}})
 	case survived:
-		return nil
+		step := markStep(size, end)
+		step.Excl = m.lost.closed().cover(obj) // so no client has written it since the loss
+		return m.change(ctx, mds.ObjectOp{Obj: obj, Ops: []wire.ObjOp{step}})
 	case err != nil || kept <= size:
 		return err
 	case end == 0:

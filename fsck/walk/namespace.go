@@ -231,6 +231,15 @@ func (n *namespace) pathOf(ctx context.Context, ino wire.Ino, depth int) (string
 	return path, nil
 }
 
+// pathOrNone returns a path of an inode, or "" if none can be found.
+func (n *namespace) pathOrNone(ctx context.Context, ino wire.Ino) string {
+	path, err := n.pathOf(ctx, ino, 0)
+	if err != nil {
+		return ""
+	}
+	return cmp.Or(path, "/")
+}
+
 // pathAt returns the path of a name in a directory or fragment.
 func (n *namespace) pathAt(ctx context.Context, at place) (string, error) {
 	switch {

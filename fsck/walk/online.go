@@ -47,7 +47,8 @@ func RepairOnline(ctx context.Context, o SnapshotObjects, p fsck.Params, opt Onl
 		opt.Progress = func(string, int, int) {}
 	}
 	rep := &OnlineReport{Directories: []wire.Ino{}, Left: []string{}}
-	closed := losses(slices.DeleteFunc(slices.Clone(opt.Losses), func(l clustermap.Loss) bool { return !l.Closed }))
+	l.losses = opt.Losses
+	closed := l.losses.closed()
 	if !opt.OnlyLosses || closed.inPool(p.MetaPool) {
 		if err := l.repairTree(ctx, opt, closed, rep); err != nil {
 			return rep, err
@@ -84,10 +85,13 @@ func (l *live) repairTree(ctx context.Context, opt OnlineOptions, closed losses,
 	if err != nil {
 		return err
 	}
+	if err := l.markRevived(ctx, inv); err != nil {
+		return err
+	}
 	selectHurt := func() map[wire.Ino]*hurtDir {
 		hurt := maps.Clone(inv.hurt)
 		maps.DeleteFunc(hurt, func(dir wire.Ino, _ *hurtDir) bool {
-			return opt.OnlyLosses && !closed.cover(wire.ObjectID{Pool: l.p.MetaPool, Name: mds.DirObjectName(dir)})
+			return opt.OnlyLosses && !closed.cover(l.dirObject(dir))
 		})
 		return hurt
 	}
@@ -116,6 +120,56 @@ func (l *live) repairTree(ctx context.Context, opt OnlineOptions, closed losses,
 	rep.Directories = append(rep.Directories, written...)
 	for _, dir := range slices.Sorted(maps.Keys(left)) {
 		rep.Left = append(rep.Left, fmt.Sprintf("directory %v: %s", dir, left[dir]))
+	}
+	return err
+}
+
+// survivors lists the dirfrags that have an object in a closed PG. It is from an older copy of the PG,
+// or has only what a salvaged journal had.
+func (l *live) survivors(inv *inventory) []wire.Ino {
+	closed := l.losses.closed()
+	return slices.DeleteFunc(slices.Clone(inv.dirs), func(dir wire.Ino) bool { return !closed.cover(l.dirObject(dir)) })
+}
+
+func (l *live) dirObject(dir wire.Ino) wire.ObjectID {
+	return wire.ObjectID{Pool: l.p.MetaPool, Name: mds.DirObjectName(dir)}
+}
+
+// markRevived puts the survivors on the list of damage.
+func (l *live) markRevived(ctx context.Context, inv *inventory) error {
+	return each(ctx, l.survivors(inv), func(ctx context.Context, dir wire.Ino) error {
+		if isSystemDir(dir) || inv.incomplete[dir] != 0 {
+			return nil
+		}
+		return l.change(ctx, mds.ObjectOp{Obj: l.dirObject(dir), Ops: []wire.ObjOp{markIncomplete()}})
+	})
+}
+
+// rebuildOffline rebuilds the dirfrags of closed PGs ahead of an offline repair. That repair would take
+// their entries for orphans, and remove the names from the index.
+func (l *live) rebuildOffline(ctx context.Context, opt RepairOptions, rep *Report) error {
+	prog := opt.Progress
+	if prog == nil {
+		prog = func(string, int, int) {}
+	}
+	inv, err := l.takeInventory(ctx, prog, keepNothing)
+	if err != nil {
+		return err
+	}
+	closed := l.losses.closed()
+	for _, dir := range l.survivors(inv) {
+		inv.hurtDir(dir).partial = true
+	}
+	maps.DeleteFunc(inv.hurt, func(dir wire.Ino, _ *hurtDir) bool { return !closed.cover(l.dirObject(dir)) })
+	if err := opt.Allowed(); err != nil {
+		return err
+	}
+	written, _, err := l.rebuildDirs(ctx, prog, inv, inv.hurt, true) // the offline repair takes those that are left
+	for _, dir := range slices.DeleteFunc(written, isSystemDir) {
+		f := fsck.OfObject(fsck.DirMissing, dir.String(), "its object was in a lost PG")
+		f.Repair = "rebuild it from the index (--undo leaves this)"
+		f.Repaired = true
+		rep.Findings = append(rep.Findings, f)
 	}
 	return err
 }

@@ -1,7 +1,6 @@
 package walk
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/fsck/internal/guess"
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,8 +21,12 @@ import (
 // lostTarget is the target of the symbolic link that stands for a file of which only the name is left.
 const lostTarget = "this file was lost; see capstan damage ls"
 
-// incompleteXattr marks the object of a rebuilt dirfrag that may lack names, until that is accepted.
-const incompleteXattr = "incomplete"
+func markIncomplete() wire.ObjOp {
+	return setXattr(lostdata.IncompleteXattr, []byte{byte(lostdata.MayLackNames)})
+}
+
+// isSystemDir reports whether the names of a directory mean nothing to users.
+func isSystemDir(dir wire.Ino) bool { return dir != wire.RootIno && dir < wire.FirstFreeIno }
 
 // isRebuilt reports whether an inode was made up by a repair, and nobody has set its mode or owner since.
 func isRebuilt(in *mds.InodeRecord) bool {
@@ -38,18 +43,12 @@ type rebuilder struct {
 	// indexLost says that the index may lack the names of those dirfrags.
 	indexLost bool
 
-	indexed map[wire.Ino]place    // inodes whose primary dentry was lost
-	wholes  map[wire.Ino]wire.Ino // the directory of each hurt dirfrag
-	data    map[wire.Ino]*foundData
+	indexed map[wire.Ino]place       // inodes whose primary dentry was lost
+	wholes  map[wire.Ino]wire.Ino    // the directory of each hurt dirfrag
+	layouts map[wire.Ino]wire.Layout // of the directories that have one, or that were asked for theirs
+	data    map[wire.Ino]*guess.Evidence
 	made    map[wire.Ino]map[string]*mds.DentryRecord
 	left    map[wire.Ino]string // why a dirfrag needs an offline repair
-}
-
-// foundData sums up the objects of a file.
-type foundData struct {
-	pool        uint32
-	largest     uint64
-	index, size uint64 // of the last one
 }
 
 // lost reports whether the record of a place is among those to rebuild.
@@ -58,13 +57,14 @@ func (r *rebuilder) lost(at place) bool {
 	if _, journaled := r.inv.journaled[at]; h == nil || journaled {
 		return false
 	}
-	return h.missing || h.badHeader || slices.Contains(h.badNames, at.name)
+	return h.missing || h.partial || h.badHeader || slices.Contains(h.badNames, at.name)
 }
 
 // rebuildDirs returns the dirfrags that it has written, and why it has left others.
 func (l *live) rebuildDirs(ctx context.Context, prog Progress, inv *inventory, hurt map[wire.Ino]*hurtDir, indexLost bool) ([]wire.Ino, map[wire.Ino]string, error) {
 	r := &rebuilder{live: l, prog: prog, inv: inv, hurt: hurt, indexLost: indexLost, indexed: map[wire.Ino]place{}, wholes: map[wire.Ino]wire.Ino{},
-		data: map[wire.Ino]*foundData{}, made: map[wire.Ino]map[string]*mds.DentryRecord{}, left: map[wire.Ino]string{}}
+		layouts: map[wire.Ino]wire.Layout{}, data: map[wire.Ino]*guess.Evidence{},
+		made: map[wire.Ino]map[string]*mds.DentryRecord{}, left: map[wire.Ino]string{}}
 	for _, step := range []func(context.Context) error{r.readIndex, r.findWholes, r.findOtherRecords, r.listData, r.makeRecords} {
 		if err := step(ctx); err != nil {
 			return nil, nil, err
@@ -85,20 +85,63 @@ func (l *live) rebuildDirs(ctx context.Context, prog Progress, inv *inventory, h
 
 func (r *rebuilder) readIndex(ctx context.Context) error {
 	var mu sync.Mutex
-	return each(ctx, r.inv.indexes, func(ctx context.Context, n uint64) error {
+	below := map[wire.Ino]map[wire.Ino]string{} // the entries of other directories without an object
+	err := each(ctx, r.inv.indexes, func(ctx context.Context, n uint64) error {
 		return r.inv.meta.pages(ctx, mds.IndexObjectOf(n), func(p page) error {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, kv := range p.pairs {
 				ino, valid := mds.IndexedIno(kv.Key)
 				entry, err := mds.DecodeIndex(kv.Val)
-				if at := (place{entry.Dir, entry.Name}); valid && err == nil && r.lost(at) && !at.dir.IsStrayDir() {
+				switch at := (place{entry.Dir, entry.Name}); {
+				case !valid || err != nil || at.dir.IsStrayDir():
+				case r.lost(at):
 					r.indexed[ino] = at
+				case !r.hasObject(at.dir):
+					if below[at.dir] == nil {
+						below[at.dir] = map[wire.Ino]string{}
+					}
+					below[at.dir][ino] = at.name
 				}
 			}
 			return nil
 		})
 	})
+	r.addNested(below)
+	return err
+}
+
+func (r *rebuilder) hasObject(dir wire.Ino) bool {
+	_, stored := slices.BinarySearch(r.inv.dirs, dir)
+	return stored
+}
+
+// addNested adds the directories that have lost their objects as well as their entries. The inventory
+// cannot know of those, but the index or a journal has their contents.
+func (r *rebuilder) addNested(below map[wire.Ino]map[wire.Ino]string) {
+	unnamed := slices.Collect(maps.Keys(r.indexed))
+	for _, rank := range rankNumbers(r.p) {
+		if r.hurt[wire.BaseDir(rank)] != nil {
+			_, inos := mds.SystemDirs(rank)
+			unnamed = append(unnamed, inos...)
+		}
+	}
+	for i := 0; i < len(unnamed); i++ {
+		dir := unnamed[i]
+		_, named := r.inv.objectless[dir]
+		_, journaled := r.inv.headers[dir]
+		isDir := below[dir] != nil || journaled || dir < wire.FirstFreeIno
+		if !isDir || named || len(r.inv.homes[dir]) > 0 || r.hurt[dir] != nil || r.hasObject(dir) {
+			continue
+		}
+		r.hurt[dir] = &hurtDir{missing: true}
+		for ino, name := range below[dir] {
+			if at := (place{dir, name}); r.lost(at) {
+				r.indexed[ino] = at
+				unnamed = append(unnamed, ino)
+			}
+		}
+	}
 }
 
 func (r *rebuilder) findWholes(ctx context.Context) error {
@@ -136,7 +179,7 @@ func (r *rebuilder) findOtherRecords(ctx context.Context) (err error) {
 		_, sought := r.indexed[rec.Ino]
 		_, isFrag := mds.FragNumber(at.name)
 		linksThere := rec.Inode != nil && slices.ContainsFunc(rec.Inode.Backs, func(b mds.BackPointer) bool { return wholes[b.Dir] })
-		return sought || linksThere || isFrag || r.hurt[at.dir] != nil, nil
+		return sought || linksThere || isFrag || hasDirLayout(rec) || r.hurt[at.dir] != nil, nil
 	})
 	if err != nil {
 		return err
@@ -145,14 +188,45 @@ func (r *rebuilder) findOtherRecords(ctx context.Context) (err error) {
 		if rec.Kind == mds.DentryHome {
 			delete(r.indexed, rec.Ino)
 		}
+		if hasDirLayout(rec) {
+			r.layouts[rec.Ino] = mds.LayoutOf(rec.Inode)
+		}
 	}
 	maps.DeleteFunc(r.indexed, func(_ wire.Ino, at place) bool { return !r.lost(at) || r.inv.records[at] != nil })
 	return nil
 }
 
+func hasDirLayout(rec *mds.DentryRecord) bool {
+	return isHomeOf(rec, syscall.S_IFDIR) && mds.LayoutOf(rec.Inode).ObjectSize != 0
+}
+
+// inheritedLayout returns that of new files in a dirfrag. It is zero if none is set, or damage hides it.
+func (r *rebuilder) inheritedLayout(ctx context.Context, dir wire.Ino) wire.Layout {
+	if layout, known := r.layouts[dir]; known || dir < wire.FirstFreeIno {
+		return layout
+	}
+	r.layouts[dir] = wire.Layout{} // which also ends a loop
+	at, lost := r.indexed[dir]
+	if !lost {
+		home, err := r.inv.home(ctx, dir)
+		if err != nil {
+			return wire.Layout{}
+		}
+		at = home.place
+	}
+	if at.dir.IsLinksDir() {
+		at = r.inv.exports[dir].place
+	}
+	r.layouts[dir] = r.inheritedLayout(ctx, at.dir)
+	return r.layouts[dir]
+}
+
 func (r *rebuilder) listData(ctx context.Context) error {
 	if len(r.indexed) == 0 {
 		return nil
+	}
+	for ino := range r.indexed {
+		r.data[ino] = &guess.Evidence{}
 	}
 	var mu sync.Mutex
 	for _, pool := range r.dataPools() {
@@ -161,13 +235,8 @@ func (r *rebuilder) listData(ctx context.Context) error {
 			defer mu.Unlock()
 			for _, o := range objs {
 				ino, index, isData := wire.ParseDataObject(o.Name)
-				if _, sought := r.indexed[ino]; !isData || !sought {
-					continue
-				}
-				d := cmp.Or(r.data[ino], &foundData{pool: pool})
-				r.data[ino], d.largest = d, max(d.largest, o.Size)
-				if index >= d.index {
-					d.index, d.size = index, o.Size
+				if e := r.data[ino]; isData && e != nil {
+					e.Objects = append(e.Objects, guess.Object{Index: index, Size: o.Size, Pool: pool})
 				}
 			}
 			r.prog("listing data", done, total)
@@ -176,7 +245,7 @@ func (r *rebuilder) listData(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return r.gatherEvidence(ctx, r.data)
 }
 
 func (l *live) dataPools() []uint32 { return append([]uint32{l.p.DataPool}, l.p.AddedPools...) }
@@ -188,12 +257,16 @@ func (r *rebuilder) add(at place, rec *mds.DentryRecord) {
 	r.made[at.dir][at.name] = rec
 }
 
-func (r *rebuilder) makeRecords(context.Context) error {
+func (r *rebuilder) makeRecords(ctx context.Context) error {
 	for _, ino := range slices.Sorted(maps.Keys(r.indexed)) {
 		at, in := r.indexed[ino], r.inodeFor(ino)
-		if !at.dir.IsLinksDir() || r.restoreSubtreeRoot(in) || r.restoreLinks(in) {
-			r.add(at, homeEntry(in))
+		if at.dir.IsLinksDir() && !r.restoreSubtreeRoot(in) && !r.restoreLinks(in) {
+			continue
 		}
+		if in.Mode&syscall.S_IFMT == syscall.S_IFREG {
+			r.restoreData(ctx, in, at.dir)
+		}
+		r.add(at, homeEntry(in))
 	}
 	for _, rank := range rankNumbers(r.p) {
 		names, inos := mds.SystemDirs(rank)
@@ -226,19 +299,34 @@ func (r *rebuilder) inodeFor(ino wire.Ino) *mds.InodeRecord {
 	in := &mds.InodeRecord{}
 	in.Ino, in.Nlink, in.Change = ino, 1, 1
 	in.Atime, in.Mtime, in.Ctime = r.p.Now, r.p.Now, r.p.Now
-	_, isDir := slices.BinarySearch(r.inv.dirs, ino)
-	switch d := r.data[ino]; {
-	case isDir || r.hurt[ino] != nil:
+	switch e := r.data[ino]; {
+	case r.hasObject(ino) || r.hurt[ino] != nil:
 		in.Mode = syscall.S_IFDIR
-	case d != nil:
-		layout := wire.PlainLayout(d.pool, max(r.p.ObjectSize, uint32(d.largest)))
-		in.Mode, in.Pool, in.ObjectSize = syscall.S_IFREG, layout.Pool, layout.ObjectSize
-		in.Size = layout.FileEnd(d.index, d.size)
-		in.Reach, in.Sparse = in.Size, true
+	case e != nil && len(e.Objects) > 0:
+		in.Mode = syscall.S_IFREG
 	default: // it was empty, inline or no regular file
 		in.Mode, in.Target, in.Size = syscall.S_IFLNK|0o777, lostTarget, uint64(len(lostTarget))
 	}
 	return in
+}
+
+// restoreData gives a regular file a layout and a size, and marks it unless its objects bear those out.
+func (r *rebuilder) restoreData(ctx context.Context, in *mds.InodeRecord, dir wire.Ino) {
+	e := r.data[in.Ino]
+	if len(in.Backs) > 0 {
+		dir = in.Backs[0].Dir
+	}
+	e.Inherited = r.inheritedLayout(ctx, dir)
+	layout := e.Layout(wire.PlainLayout(r.p.DataPool, r.p.ObjectSize))
+	mds.SetLayout(in, layout)
+	in.Size = e.End(layout)
+	if in.Nest != nil {
+		e.Counted = &in.Nest.RBytes
+		in.Size = max(in.Size, *e.Counted)
+	}
+	in.Reach = in.Size
+	in.Sparse = true
+	guess.SetDoubt(in, e.Doubt())
 }
 
 func (r *rebuilder) systemDir(ino wire.Ino) *mds.InodeRecord {
@@ -275,9 +363,8 @@ func (r *rebuilder) restoreLinks(in *mds.InodeRecord) bool {
 		if rec.Kind != mds.DentryRemote || rec.Ino != in.Ino || rec.Type == syscall.S_IFDIR {
 			continue
 		}
-		if in.Mode&syscall.S_IFMT != rec.Type { // the names say what it was, so it stays that and is empty
+		if in.Mode&syscall.S_IFMT != rec.Type { // the names say what it was
 			in.Mode, in.Target, in.Size = rec.Type, "", 0
-			in.Pool, in.ObjectSize = r.p.DataPool, r.p.ObjectSize
 		}
 		back := mds.BackPointer{Dir: r.wholeOf(at.dir), Name: at.name}
 		if c := rec.Charge; c != nil {
@@ -374,7 +461,7 @@ func (r *rebuilder) write(ctx context.Context, dir wire.Ino) error {
 		}
 	}
 	if r.mayLackNames(dir, header) {
-		last = append(last, setXattr(incompleteXattr, []byte{1}))
+		last = append(last, markIncomplete())
 	}
 	for _, ops := range append(vectors, last) {
 		if _, err := (metaPool{r.live, r.p.MetaPool}).do(ctx, mds.DirObjectName(dir), ops...); err != nil {
@@ -386,8 +473,8 @@ func (r *rebuilder) write(ctx context.Context, dir wire.Ino) error {
 
 // mayLackNames trusts a journaled count of the entries, and otherwise a sound index.
 func (r *rebuilder) mayLackNames(dir wire.Ino, rebuilt mds.HeaderRecord) bool {
-	if dir != wire.RootIno && dir < wire.FirstFreeIno {
-		return false // the names of a system directory mean nothing to users
+	if isSystemDir(dir) {
+		return false
 	}
 	if known, journaled := r.inv.headers[dir]; journaled && known.Frags == 0 {
 		return rebuilt.Entries < known.Entries

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fsck"
 	"github.com/capstan-fs/capstan/fsck/internal/extsort"
 	"github.com/capstan-fs/capstan/journal"
@@ -177,6 +178,9 @@ type RepairOptions struct {
 	Allowed  func() error // asked before every change: is the rank still down?
 	Progress Progress
 	Crash    func(change int) bool // of tests: stop before that change
+
+	// Losses are those of the OSDMap. Directories of the closed ones get their names from the index.
+	Losses []clustermap.Loss
 }
 
 // ErrStopped is a repair that RepairOptions.Crash ended.
@@ -190,6 +194,7 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 	if err != nil {
 		return nil, err
 	}
+	l.losses = opt.Losses
 	rep, err := repairLive(ctx, l, p, opt)
 	if err != nil || len(p.Down) > 0 {
 		return rep, err
@@ -205,16 +210,25 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 	return rep, err
 }
 
-func repairLive(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*Report, error) {
+func repairLive(ctx context.Context, o *live, p fsck.Params, opt RepairOptions) (*Report, error) {
 	rep, err := checkLive(ctx, o, p, "/", 1, opt.Progress)
 	if err != nil {
 		return nil, err
 	}
 	saved := &Report{}
-	if len(rep.Findings) > 0 && rep.Findings[0].Code == fsck.JournalDamaged {
+	salvages := len(rep.Findings) > 0 && rep.Findings[0].Code == fsck.JournalDamaged
+	if salvages {
 		if err := salvage(ctx, o, p, opt, saved); err != nil {
 			return nil, fmt.Errorf("fsck: %w", err)
 		}
+	}
+	rebuilds := !p.Live && o.losses.closed().inPool(p.MetaPool)
+	if rebuilds {
+		if err := o.rebuildOffline(ctx, opt, saved); err != nil {
+			return nil, fmt.Errorf("fsck: %w", err)
+		}
+	}
+	if salvages || rebuilds {
 		if rep, err = checkLive(ctx, o, p, "/", 1, opt.Progress); err != nil {
 			return nil, err
 		}
@@ -262,7 +276,7 @@ func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wir
 }
 
 // mend repairs the findings of a check that could read all journals. Its changes end with last.
-func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep *Report, last []fsck.Change) (*Report, error) {
+func mend(ctx context.Context, o *live, p fsck.Params, opt RepairOptions, rep *Report, last []fsck.Change) (*Report, error) {
 	m, _, _, err := judge(ctx, source{o: o, p: p, prog: opt.Progress}, &rep.Restarts)
 	if err != nil {
 		return nil, err
@@ -288,6 +302,9 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 		return nil, err
 	}
 	if err := refuseIfAffected(m.Affected()...); err != nil {
+		return nil, fmt.Errorf("fsck: %w", err)
+	}
+	if err := o.markGuesses(ctx, m); err != nil {
 		return nil, fmt.Errorf("fsck: %w", err)
 	}
 	if !p.Live { // or else the first check may have seen work in progress

@@ -291,7 +291,7 @@ func (w *wreck) replace(ctx context.Context, o Objects, pool uint32, entries []*
 	log := journal.NewWriter(start, start.Inc+1, journal.DefaultLimits)
 	steps = writeEntries(ctx, o, pool, w.Rank, log, entries...)
 	header := journal.Header{Expire: start, Inc: log.Incarnation(), Start: start.Pos, Durable: log.End()}
-	steps = append(steps, writeHeader(ctx, o, pool, w.Rank, header, markLost()))
+	steps = append(steps, writeHeader(ctx, o, pool, w.Rank, header, w.marks()...))
 	for _, index := range w.objects {
 		steps = append(steps, func() error {
 			return apply(ctx, o, &fsck.Change{Object: journalObject(pool, w.Rank, index), Remove: true})

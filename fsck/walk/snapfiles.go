@@ -52,15 +52,35 @@ func (l *live) eachSnapshotFile(ctx context.Context, prog Progress, match func(*
 			return err
 		}
 		previous[row.Root] = searched{row.ID, found}
-		found.each(path.Join(row.Path, wire.SnapDirName, row.Name), func(f snapFile) {
-			f.row = row
-			visit(f)
-		})
+		if found != nil {
+			found.each(l.snapshotPath(ctx, row), func(f snapFile) {
+				f.row = row
+				visit(f)
+			})
+		}
 		if prog != nil {
 			prog("searching snapshots", i+1, len(l.table.Rows()))
 		}
 	}
 	return nil
+}
+
+// snapshotPath returns where a snapshot is now; its row says only where it was taken. If damage hides
+// the path of its directory, the result is the one by which the snapshot can still be mounted.
+func (l *live) snapshotPath(ctx context.Context, row *wire.Snapshot) string {
+	byID := wire.SnapRef{Root: row.Root, ID: row.ID}.Path()
+	if l.names == nil {
+		names, err := openNamespace(ctx, l.Objects, l.p)
+		if err != nil {
+			return byID
+		}
+		l.names = names
+	}
+	dir, err := l.names.pathOf(ctx, row.Root, 0)
+	if err != nil {
+		return byID
+	}
+	return path.Join("/", dir, wire.SnapDirName, row.Name)
 }
 
 // readFailure says why an OSD has not answered a read of a snapshot.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -31,9 +30,11 @@ type SnapshotObjects interface {
 // live shows the checks of the live tree only its own objects, and makes their repairs keep snapshots.
 type live struct {
 	Objects
-	full  SnapshotObjects // nil if Objects is none
-	p     fsck.Params
-	table *mds.Snapshots // as of the beginning
+	full   SnapshotObjects // nil if Objects is none
+	p      fsck.Params
+	table  *mds.Snapshots // as of the beginning
+	losses losses         // all of the OSDMap, in a repair
+	names  *namespace     // for the paths of snapshots; nil until one is needed
 
 	mu      sync.Mutex
 	lacking map[wire.SnapID]int // how many more layers were named by objects than were listed
@@ -173,7 +174,7 @@ func (l *live) check(ctx context.Context, prog Progress, gaps *snapshotGaps) (fo
 	}
 	for _, row := range now.Rows() {
 		if err := damage[row.ID]; err != nil && row.State <= wire.SnapDeleted {
-			found = append(found, fsck.OfSnapshot(fsck.SnapshotDamaged, row.ID, path.Join(row.Path, wire.SnapDirName, row.Name), err.Error()))
+			found = append(found, fsck.OfSnapshot(fsck.SnapshotDamaged, row.ID, l.snapshotPath(ctx, row), err.Error()))
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(leftovers)) {

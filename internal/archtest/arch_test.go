@@ -37,7 +37,7 @@ var allowed = map[string][]string{
 	"mon": { // crush: it builds the CRUSH tree that clustermap carries
 		"clustermap", "crush", "wire", "internal/shell/auth/keyring", "internal/base/eventlog", "internal/base/rate",
 	},
-	"fsck": {"mds", "journal", "wire", "internal/base/owners"}, // mds: the records of a rank's objects
+	"fsck": {"mds", "journal", "wire", "internal/base/owners", "internal/base/lostdata"}, // mds: the records of a rank's objects
 
 	"msgr":     {"wire"},
 	"monc":     {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
@@ -45,7 +45,8 @@ var allowed = map[string][]string{
 	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat", "fuse/internal/batch"},
 
 	"fsck/internal/extsort": {},
-	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "internal/rankjournal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
+	"fsck/internal/guess":   {"mds", "wire", "internal/base/xattr"},
+	"fsck/walk":             {"fsck", "fsck/internal/extsort", "fsck/internal/guess", "mds", "journal", "internal/rankjournal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server": { // journal: it does the core's I/O on the rank's journal objects
 		"mds/internal/fairshare", "mds/internal/objio", "mds/internal/snaptable",
 		"internal/shell/access", "mds", "mds/balancer", "objecter",

@@ -95,6 +95,8 @@ func (o *Object) apply(op *wire.ObjOp, r *wire.ObjResult) bool {
 		o.holes.punch(blocksIn(op.Off), min((op.Off+op.Len)/blockBytes, blocksIn(n)))
 	case wire.ObjSetXattr:
 		o.xattr = set(o.xattr, op.Key, op.Data)
+	case wire.ObjRmXattr:
+		o.xattr = slices.DeleteFunc(o.xattr, func(kv wire.KV) bool { return kv.Key == op.Key })
 	case wire.ObjGetXattrs:
 		r.Pairs = slices.Clone(o.xattr)
 	case wire.ObjOmapSet:

@@ -33,10 +33,20 @@ func (v *View) Open(o *op.Op, ino wire.Ino, flags uint32) (h *Handle, err error)
 	h = v.NewHandle(ino)
 	if IsSnapDir(ino) {
 		h.Inode.Locate(Live(ino), wire.SnapDirName)
-	} else {
-		_, err = v.attach(o, h)
+		return h, nil
+	}
+	n, err := v.attach(o, h)
+	if err == nil && n.guessed() {
+		v.Release(o, h)
+		return nil, syscall.EIO
 	}
 	return h, err
+}
+
+// guessed reports whether the rank hides the layout of a file, because a repair has guessed it.
+func (n *node) guessed() bool {
+	st := n.stat()
+	return st.Attr.Mode&syscall.S_IFMT == syscall.S_IFREG && st.FileLayout().ObjectSize == 0 && !n.entry.Load().Denied
 }
 
 // origins lists where the file's objects are.
@@ -118,6 +128,9 @@ func (v *View) Clone(o *op.Op, from wire.Ino, to *inode.Inode) (bool, error) {
 	n, err := v.node(o, from)
 	if err != nil {
 		return false, err
+	}
+	if n.guessed() {
+		return false, syscall.EIO
 	}
 	st, origins := n.stat(), n.origins()
 	if len(st.InlineData) > 0 || len(origins) == 0 || len(origins) > wire.MaxOrigins || st.FileLayout().ObjectSize > wire.MaxCloneObject {

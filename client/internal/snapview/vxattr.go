@@ -177,6 +177,9 @@ func (v *View) changedNames(o *op.Op, n *node, other wire.SnapID, add func(strin
 // has changed.
 func (v *View) changedRanges(o *op.Op, n *node, other wire.SnapID, add func(string) error) (err error) {
 	st := n.stat()
+	if n.guessed() { // it differs from every version that can be read
+		return add("inline unreadable")
+	}
 	if len(st.InlineData) > 0 {
 		return add(fmt.Sprintf("inline %x", sha256.Sum256(st.InlineData)))
 	}

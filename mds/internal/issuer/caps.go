@@ -192,6 +192,9 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	if in.IsDir() && c.FragStats.Distributed(in) {
 		b &^= (caps.FileShared | caps.LinkShared) &^ c.FragStats.Allowed(in, rec.Client)
 	}
+	if in.Rec.Guessed() { // an open must ask the rank, which refuses it
+		b &^= (caps.FileRd | caps.FileWr) &^ rec.Wanted
+	}
 	return b&(Issuable(in)|caps.FileExcl) | caps.Pin | c.readDelegable(in, b)
 }
 

@@ -89,8 +89,12 @@ func (c *Caps) Interrupt(in *cache.Inode, rec *caps.Record) {
 	c.tell(c.Sessions.Find(rec.Client), in, rec, rec.Pending&^(writeCaps|caps.FileLazy))
 }
 
-// showLayout hides that of a clone from an older client, which then refuses its I/O.
+// showLayout hides that of a clone from an older client, which then refuses its I/O. It hides a guessed
+// one from all clients.
 func showLayout(s *sessions.Session, v *record.Inode, st *wire.InodeStat) {
+	if v.Guessed() {
+		return
+	}
 	if st.Origins = v.Snapshots().Origins; len(st.Origins) == 0 {
 		st.Origins = nil
 	} else if !KnowsSnapshots(s) {

@@ -8,6 +8,9 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/request"
 )
 
+// openTruncate is O_TRUNC of Linux.
+const openTruncate = 0o1000
+
 // open waits until the client may have the Fr and Fw that it wants. Caching bits follow in a grant.
 type open struct{ *Server }
 
@@ -45,6 +48,8 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 	case !flagsOf(q, q.In).AllowsOpen(q.OpenFlags):
 		q.DependOn(&q.In.Stamp)
 		return errno.EPERM
+	case q.In.Rec.Guessed() && q.OpenFlags&openTruncate == 0:
+		return errno.EIO
 	case q.In.IsReg() && !understands(q.Session, q.In.Rec.Layout()):
 		q.DependOn(&q.In.Stamp)
 		return errno.EOPNOTSUPP

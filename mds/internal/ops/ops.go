@@ -5,6 +5,7 @@
 package ops
 
 import (
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
@@ -72,6 +73,7 @@ func (s *Server) Register() {
 	s.Requests.Unfinished = s.unfinished
 	s.vxattrs = s.statisticsVxattrs()
 	s.addLayoutVxattrs()
+	s.AddVxattr(lostdata.GuessedXattr, Vxattr{Set: acceptGuess{s}})
 }
 
 // planInode sets q.In to the inode that q addresses, with all its attributes cached.

@@ -101,6 +101,9 @@ func (s setattr) setSize(in *cache.Inode, size uint64) (shrinks bool) {
 	if rec.Inline() != nil {
 		rec.SetInline(nil)
 	}
+	if size == 0 && rec.Guessed() {
+		rec.AcceptGuess()
+	}
 	if shrinks = extent > size; shrinks {
 		rec.CutFrom = extent
 	}

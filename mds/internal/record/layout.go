@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -48,3 +49,16 @@ func (v *Inode) SetLayout(l wire.Layout) {
 	}
 	v.Xattrs = xattr.Set(v.Xattrs, LayoutXattr, val)
 }
+
+// Guessed reports whether a repair has guessed the file's size and layout, and nobody has accepted that.
+func (v *Inode) Guessed() bool {
+	for i := 0; i < len(v.Xattrs) && v.Xattrs[i].Key <= lostdata.GuessedXattr; i++ {
+		if v.Xattrs[i].Key == lostdata.GuessedXattr {
+			return true
+		}
+	}
+	return false
+}
+
+// AcceptGuess ends Guessed.
+func (v *Inode) AcceptGuess() { v.Xattrs = orNil(xattr.Drop(v.Xattrs, lostdata.GuessedXattr)) }

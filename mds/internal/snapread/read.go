@@ -234,7 +234,7 @@ func (x *read) fill(e *wire.SnapEntry, encoded []byte) wire.Rank {
 		HasXattrs: true, HasACL: v.HasACL(), Xattrs: v.VisibleXattrs(), Attr: v.Attr()}
 	_, isFrag := cache.FragNumber(e.Name)
 	e.Denied = !isFrag && x.policy.Hides(confine.Inode{Mode: v.Mode, UID: v.UID, GID: v.GID, HasACL: v.HasACL()})
-	if v.Mode&record.ModeType == record.ModeReg && !e.Denied {
+	if v.Mode&record.ModeType == record.ModeReg && !e.Denied && !v.Guessed() {
 		e.Stat.InlineData, e.Stat.Origins = v.Inline(), v.Snapshots().Origins
 		e.Stat.SetFileLayout(v.Layout())
 	}

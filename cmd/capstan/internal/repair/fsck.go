@@ -81,7 +81,8 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 		if err := down(); err != nil {
 			return nil, 0, err
 		}
-		rep, err = walk.Repair(ctx, s, p, walk.RepairOptions{Cluster: peer.Cluster.String(), UndoPath: opt.UndoPath, Allowed: down, Progress: opt.Progress})
+		rep, err = walk.Repair(ctx, s, p, walk.RepairOptions{Cluster: peer.Cluster.String(), UndoPath: opt.UndoPath, Allowed: down, Progress: opt.Progress,
+			Losses: m.OSDMap().Losses})
 		if errors.Is(err, walk.ErrRanksRun) {
 			err = fmt.Errorf("%w; stop all metadata daemons, and run the repair again", err)
 		}

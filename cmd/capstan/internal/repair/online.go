@@ -81,7 +81,10 @@ func AcceptDamage(ctx context.Context, e *connect.Env, paths []string, prog walk
 		return nil, err
 	}
 	done, err := walk.AcceptDamage(ctx, s, p, paths, prog)
-	return done, explainJournal(err)
+	if err != nil {
+		return done, explainJournal(err)
+	}
+	return done, acceptGuesses(ctx, e, done)
 }
 
 func closedPGs(m *clustermap.OSDMap) (pgs []string) {
