@@ -20,6 +20,7 @@ import (
 // disaster destroys two of the three disks. The metadata has a replica on the third. Encoded objects
 // have too few shards left, and some PGs of thinPool have no replica.
 func (d *director) disaster() {
+	samples := d.makeSamples()
 	for _, c := range d.cluster.Clients {
 		c.Unmount()
 		c.Must("rm -rf cache") // it would hide the damage from one mount
@@ -36,6 +37,20 @@ func (d *director) disaster() {
 	}
 	d.logf("working on the damaged files")
 	d.workOnDamage()
+	d.logf("restoring the samples, and accepting the rest")
+	d.restoreSamples(samples, named)
+	d.acceptDamage()
+}
+
+// acceptDamage ends the repair guide.
+func (d *director) acceptDamage() {
+	d.cluster.Admin.Must("capstan damage accept --all >accepted.log")
+	if left := d.listedAsDamaged(); len(left) > 0 {
+		d.must(d.judge(finding{rule: damageEnds, text: fmt.Sprintf("damage ls still names %q", left)}))
+	}
+	d.cluster.AwaitStatus("health without lost data", func(s health.Status) bool {
+		return !hasWarning(s, "SHARDS_LOST") && !hasWarning(s, "DATA_LOST") && !hasWarning(s, "OBJECT_DAMAGED")
+	})
 }
 
 // lostPG matches a warning of health. Its groups are the arguments of `capstan pg give-up`.

@@ -25,6 +25,7 @@ const (
 	rightOrEIO    rule = "beyond the redundancy, a file is right or fails with EIO"
 	damageIsNamed rule = "a file that fails with EIO is named"
 	damageIsLocal rule = "damage to files stops no rank"
+	damageEnds    rule = "damage ends when it is overwritten or accepted"
 )
 
 // fact is a set of circumstances. Signatures use them to tell faults with one symptom apart.
