@@ -36,8 +36,8 @@ const (
 	ObjList                               // Off, Len (indexes), Max → the data objects of a file, in Data (ListObjects)
 	ObjLayers                             // Keys (see ListLayers), From, Max → those snapshots' layers in this PG, in Data (LayerListing)
 	ObjTrim                               // Off (snapshot), Len (the next older one that needs its layer, or 0)
-	ObjMarkLost                           // Off (least size), Len: the holes in the first Len bytes become lost data
-	ObjUnreadable                         // → the ranges that reads fail on, in Data (PutExtents); alone in its vector
+	ObjMarkLost                           // Off (least size), Len: the holes in the first Len bytes become lost data; Excl: it is a revived, older copy
+	ObjUnreadable                         // → the ranges that reads fail on, in Data (PutExtents), and More if it was revived; Excl: only final losses; alone in its vector
 	ObjAcceptLoss                         // those ranges become holes, in all snapshots too; alone in its vector
 )
 
