@@ -36,7 +36,7 @@ build: ## build bin/capstan
 # The libraries of the S3 gateway take minutes to compile. WITH_S3= leaves it out of lint, check and churn.
 WITH_S3 ?= 1
 export WITH_S3
-.PHONY: build-s3 s3-check s3-test s3-bench
+.PHONY: build-s3 s3-check s3-test s3-test-long s3-bench
 build-s3:
 	$(GO) build -C s3 -o ../bin/ ./cmd/capstan-s3
 
@@ -46,6 +46,9 @@ s3-check:
 
 s3-test: build build-s3 # the S3 gateway with real clients, which it installs, and versitygw's suite
 	.ci/s3-test $(if $(RUN),-test.run '$(RUN)') $(if $(V),-test.v)
+
+s3-test-long: build build-s3 # also those of its tests that move much data
+	.ci/s3-test -bulky
 
 s3-bench: build build-s3 # the gateway beside versitygw on a mount and MinIO; FLAGS=-help
 	.ci/s3-test bench $(FLAGS)

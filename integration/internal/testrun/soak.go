@@ -33,7 +33,7 @@ func (c *catalog) searches() []search {
 		{"scale", target.jobs("scale-short")},
 		{"kernels", target.jobs("kernel-test-short")},
 		{"kube", target.jobs("kube-test")},
-		{"gateways", target.jobs("gateway-test")},
+		{"gateways", target.jobs("gateway-test", "s3-test-long")},
 		{"packages", target.jobs("package-test")},
 		{"pytorch", target.jobs("python-test")},
 	}
