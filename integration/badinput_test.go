@@ -236,7 +236,7 @@ func sendGarbage(t *testing.T, c *harness.Cluster) {
 			if err != nil {
 				t.Fatalf("%s: %v", p.Name, err)
 			}
-			conn.SetDeadline(time.Now().Add(testkit.TimeLeft(t)))
+			must(t, conn.SetDeadline(time.Now().Add(testkit.TimeLeft(t))))
 			conn.Write(b)
 			conn.(*net.TCPConn).CloseWrite()
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {

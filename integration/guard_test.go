@@ -57,7 +57,8 @@ func TestAKilledMountLetsGo(t *testing.T) {
 		read <- fmt.Errorf("%w %s", err, out)
 	}()
 	// Another host opens it for writing: the page must go.
-	go harness.Ask(testkit.TimeLeft(t), "sh", "-c", "exec 5<>"+b+"/f")
+	limit := testkit.TimeLeft(t)
+	go func() { _, _ = harness.Ask(limit, "sh", "-c", "exec 5<>"+b+"/f") }() // it may fail when the test ends
 	testkit.Await(t, "a thread that hangs in the kernel", func() bool { return hasState(pid, "D") })
 
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
