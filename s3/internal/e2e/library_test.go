@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"maps"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -126,4 +128,19 @@ func TestTheSuiteOfVersitygw(t *testing.T) {
 		})
 	}
 	running.Wait()
+}
+
+// SDKs open spare connections. serveSuite's cleanup fails if the gateway takes one for a request.
+func TestASpareConnectionDoesNotFailAStop(t *testing.T) {
+	t.Run("serve", func(serving *testing.T) {
+		url := serveSuite(serving)
+		spare, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(url, "http://"))
+		must(serving, err)
+		t.Cleanup(func() { must(t, spare.Close()) })
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/_health", nil)
+		must(serving, err)
+		response, err := http.DefaultClient.Do(request) // so the earlier connection has been accepted
+		must(serving, err)
+		must(serving, response.Body.Close())
+	})
 }

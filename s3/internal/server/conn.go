@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -16,14 +17,18 @@ type clientConn struct {
 	net.Conn
 	socket syscall.RawConn
 	unread atomic.Bool // the client may still be sending a body that was refused
+	// keepAtStop is called at the first request. Until then a stop closes the connection, which fasthttp
+	// would count as a request in progress.
+	keepAtStop func() bool
 }
 
-func newClientConn(tcp *net.TCPConn) (*clientConn, error) {
+func newClientConn(listening context.Context, tcp *net.TCPConn) (*clientConn, error) {
 	socket, err := tcp.SyscallConn()
 	if err != nil {
 		return nil, errors.Join(err, tcp.Close())
 	}
-	return &clientConn{Conn: tcp, socket: socket}, nil
+	keep := context.AfterFunc(listening, func() { _ = tcp.CloseRead() }) // it fails only if the connection has ended
+	return &clientConn{Conn: tcp, socket: socket, keepAtStop: keep}, nil
 }
 
 // belowTLS takes a connection of Listener.
@@ -54,6 +59,7 @@ func (c *clientConn) hungUp() (closed bool) {
 // Close first discards a refused body. Otherwise the kernel would reset the connection, and a client
 // that reads only after it has sent everything would never see the refusal.
 func (c *clientConn) Close() error {
+	c.keepAtStop()
 	if c.unread.Swap(false) {
 		c.discard()
 	}

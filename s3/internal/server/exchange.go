@@ -10,6 +10,7 @@ import (
 // exchange surrounds all of the library's handling of a request. It owns the connection meanwhile.
 func exchange(handle fasthttp.RequestHandler) fasthttp.RequestHandler {
 	return func(ctx *fasthttp.RequestCtx) {
+		belowTLS(ctx.Conn()).keepAtStop()
 		request := &ctx.Request
 		body := &requestBody{stream: request.BodyStream(), conn: ctx.Conn(), patience: stallTimeout, withheld: restoreExpect(&request.Header)}
 		if body.stream != nil {

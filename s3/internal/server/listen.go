@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -15,7 +16,9 @@ type Listener struct {
 	net.Listener
 	URL string
 
-	tls *tls.Config // nil for HTTP
+	tls       *tls.Config // nil for HTTP
+	listening context.Context
+	stop      context.CancelFunc
 }
 
 // Listen binds addr. Without a certificate it serves plain HTTP.
@@ -36,7 +39,14 @@ func Listen(addr, certFile, keyFile string, log zerolog.Logger) (*Listener, erro
 		log.Warn().Msg("without --tls-cert, others on the network can read the data and repeat requests")
 	}
 	l.Listener, l.URL = tcp, scheme+tcp.Addr().String()
+	l.listening, l.stop = context.WithCancel(context.Background())
 	return l, nil
+}
+
+// Close also ends the connections that have not made a request yet.
+func (l *Listener) Close() error {
+	l.stop()
+	return l.Listener.Close()
 }
 
 // Accept returns the next connection.
@@ -45,7 +55,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := newClientConn(tcp.(*net.TCPConn))
+	conn, err := newClientConn(l.listening, tcp.(*net.TCPConn))
 	switch {
 	case err != nil:
 		return nil, err
