@@ -53,7 +53,8 @@ func (c commands) goTest(j job) command {
 	// The compiler and the simulations otherwise spend much of their time collecting small heaps.
 	env := []string{"GOGC=" + cmp.Or(os.Getenv("GOGC"), "400")}
 	if j.suite == race {
-		args = append(args, "-race")
+		// The searches for seeded bugs repeat other tests hundreds of times.
+		args = append(args, "-race", "-skip=^Test(SeededSnapshotBugsAreCaught|ReconnectToTheWrongDaemonIsFound)$")
 		env = append(env, "CAPSTAN_SIM_SEEDS=1") // a seed costs ten times as much
 	}
 	switch {
