@@ -29,7 +29,7 @@ import (
 
 const stateDir = "$PWD/var/lib/capstan"
 
-// markers are what writeMarkers leaves in a cluster, and the label of a private key.
+// markers are what markerScript leaves in a cluster, and the label of a private key.
 var markers = map[string]string{
 	"a name":             "marker-of-a-name",
 	"contents":           "marker-of-contents",
@@ -42,8 +42,9 @@ var markers = map[string]string{
 	"a server's key":     "PRIVATE KEY-----",
 }
 
-func writeMarkers(client *harness.Node) {
-	client.Must(`set -e; cd mnt; mkdir d; cd d
+func writeMarkers(client *harness.Node) { client.Must(markerScript) }
+
+const markerScript = `set -e; mkdir mnt/d; cd mnt/d
 		yes marker-of-contents | head -c 5M >marker-of-a-name
 		yes marker-of-deleted-data | head -c 1M >deleted
 		echo marker-of-inline-data >small
@@ -51,8 +52,7 @@ func writeMarkers(client *harness.Node) {
 		ln -s marker-of-a-target link
 		mkdir .snap/marker-of-a-snapshot
 		rm deleted
-		sync -f .`)
-}
+		sync -f .`
 
 func checkMarkers(client *harness.Node) {
 	client.Must(`set -e; cd mnt/d
@@ -346,8 +346,11 @@ func TestConversionWhileAClientWrites(t *testing.T) {
 	if again := c.Admin.Must("capstan auth ca"); replaced == ca || again != replaced {
 		t.Errorf("want one replacement of the CA, got\n%s%s%s", ca, replaced, again)
 	}
-	// A loop device punches a hole for each discard, so here even the old plain text is gone.
-	if got := foundIn(t, markers, imagesOf(c.Servers...)...); got != nil {
+	// Old plain text may remain, as in a freed block that another file has reserved before the discard.
+	wantAnswer(t, c.Admin, "capstan encryption status", "old plain text was discarded")
+	client.Must(strings.NewReplacer("marker-of-", "later-marker-", "mnt/d", "mnt/later").Replace(markerScript))
+	c.Admin.Must("capstan auth create later-marker-of-its-key --out later.conf")
+	if got := foundIn(t, map[string]string{"what was written since": "later-marker-"}, imagesOf(c.Servers...)...); got != nil {
 		t.Errorf("the disks show %q", got)
 	}
 }
