@@ -45,8 +45,8 @@ func (d *director) disaster() {
 // acceptDamage ends the repair guide.
 func (d *director) acceptDamage() {
 	d.cluster.Admin.Must("capstan damage accept --all >accepted.log")
-	if left := d.listedAsDamaged(); len(left) > 0 {
-		d.must(d.judge(finding{rule: damageEnds, text: fmt.Sprintf("damage ls still names %q", left)}))
+	if left := d.damage(); len(left) > 0 {
+		d.must(d.judge(finding{rule: damageEnds, text: fmt.Sprintf("damage ls still has %+v", left)}))
 	}
 	d.cluster.AwaitStatus("health without lost data", func(s health.Status) bool {
 		return !hasWarning(s, "SHARDS_LOST") && !hasWarning(s, "DATA_LOST") && !hasWarning(s, "OBJECT_DAMAGED")
@@ -91,14 +91,17 @@ func activeRanks(s health.Status) (n int) {
 	return n
 }
 
-// listedAsDamaged returns the paths of `capstan damage ls`.
-func (d *director) listedAsDamaged() (paths []string) {
+// damage returns the lines of `capstan damage ls`.
+func (d *director) damage() (list []walk.Hurt) {
 	output := d.cluster.Admin.Must("capstan damage ls --json 2>damage.log")
-	var list []walk.Hurt
 	if err := json.Unmarshal([]byte(output), &list); err != nil {
 		d.t.Fatalf("damage ls printed %q: %v", output, err)
 	}
-	for _, h := range list {
+	return list
+}
+
+func (d *director) listedAsDamaged() (paths []string) {
+	for _, h := range d.damage() {
 		paths = append(paths, h.Path)
 	}
 	return paths

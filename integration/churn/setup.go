@@ -18,6 +18,9 @@ const (
 	firstUID = 60001
 	ranks    = 2
 
+	// stripedHome is the index of the home whose files are striped over pairs of objects.
+	stripedHome = 1
+
 	// objectBytes is small, so that cheap files span objects. Those under 128 KiB are never encoded.
 	objectBytes = 256 << 10
 
@@ -80,6 +83,9 @@ func (w *world) makeHomes(local string) {
 		c.Must(fmt.Sprintf("setfattr -n ceph.dir.pin -v %d mnt/%s", i%ranks, h.dir()))
 		if h.thin {
 			c.Must(fmt.Sprintf("setfattr -n ceph.dir.layout.pool -v %s mnt/%s", thinPool, h.dir()))
+		}
+		if i == stripedHome {
+			c.Must(fmt.Sprintf("setfattr -n ceph.dir.layout -v 'stripe_unit=%d stripe_count=2' mnt/%s", objectBytes/4, h.dir()))
 		}
 		w.must(h.reload())
 		w.homes = append(w.homes, h)
