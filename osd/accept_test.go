@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,4 +36,20 @@ func TestAnAcceptedObjectIsNoLongerLost(t *testing.T) {
 			w.wantContent("o", data)
 		})
 	}
+}
+
+// A crash between the entries of one write can leave a layer that its object does not list.
+func TestTheLossOfAnUnlistedLayerCanBeAccepted(t *testing.T) {
+	w, layer := newTrio(t), wire.LayerName(7, "o")
+	w.put("o", "hello")
+	p := w.osds[0].pgs[testPG]
+	p.logOwn(layers.Change{Name: layer, Muts: []wire.ObjOp{{Kind: wire.ObjTruncate, Off: 5}, lostdata.Between(0, 5).Step()}})
+	w.put("other", "commits the layer")
+	if p.damageOf(layer) == wire.Undamaged {
+		t.Fatal("the layer has no damage")
+	}
+	if r := w.op("o", wire.ObjOp{Kind: wire.ObjAcceptLoss, Off: 7}); r.Msg.Errno != 0 || p.damageOf(layer) != wire.Undamaged {
+		t.Errorf("errno %d, and the layer has damage %v", r.Msg.Errno, p.damageOf(layer))
+	}
+	w.all("o", "hello")
 }

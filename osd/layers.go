@@ -2,6 +2,7 @@ package osd
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/internal/base/must"
@@ -173,6 +174,10 @@ func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
 			}
 		}), true
 	case len(m.Ops) == 1 && first.Kind == wire.ObjAcceptLoss:
+		// Off may name a layer, since the head does not list one that an interrupted plan has left.
+		if id := wire.SnapID(first.Off); id != 0 && !slices.Contains(head.Layers, id) {
+			head.Layers = append(slices.Clip(head.Layers), id)
+		}
 		damage := p.findUnreadable(m.Object, head)
 		damage.limitRescue(func(bytes uint64) bool { return p.mayPreserve(m, bytes) })
 		return p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) { w.changes, w.err = damage.accept(s) }), true

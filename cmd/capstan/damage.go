@@ -123,7 +123,7 @@ are. This cannot be undone. Paths are those of damage ls.`}
 			text += fmt.Sprintf("freed %d old versions of objects\n", done.FreedLayers)
 		}
 		if len(done.Left) > 0 {
-			err = fmt.Errorf("%d entries are not lost data, and need another remedy", len(done.Left))
+			err = fmt.Errorf("%d entries are still damaged, and need another remedy", len(done.Left))
 		}
 		return done, cmp.Or(text, "no file has changed\n"), err
 	})

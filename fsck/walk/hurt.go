@@ -66,6 +66,14 @@ const (
 var causes = map[wire.Damage]Cause{wire.DamageGivenUp: CausePGLost, wire.DamageShards: CauseShardsLost,
 	wire.DamageChecksum: CauseChecksum, wire.DamageUndecided: CauseUndecided}
 
+// causeOf returns none for an undamaged object.
+func causeOf(o wire.PGObject) Cause {
+	if o.Damage == wire.Undamaged && o.Lost { // from an OSD of 0.3.0
+		return CauseShardsLost
+	}
+	return causes[o.Damage]
+}
+
 // The values of Hurt.In.
 const (
 	inLive     = "live"
@@ -82,9 +90,9 @@ type DamagedObjects interface {
 // hurtObject is a data object of which the head or a layer is damaged.
 type hurtObject struct {
 	id      wire.ObjectID
+	index   uint64 // in its file
 	cause   Cause
 	certain bool // it has more than marks past its end
-	named   bool // some line has it
 }
 
 // survey is the damage that the OSDs know of, and where it shows.
@@ -92,7 +100,7 @@ type survey struct {
 	*live
 	prog    Progress
 	mu      sync.Mutex
-	objects map[wire.Ino]map[uint64]*hurtObject
+	objects map[wire.Ino]map[wire.ObjectID]*hurtObject
 	rebuilt map[wire.Ino]bool // live inodes that a repair has made up
 	lines   []Hurt
 }
@@ -115,7 +123,7 @@ func takeSurvey(ctx context.Context, o DamagedObjects, p fsck.Params, prog Progr
 	if prog == nil {
 		prog = func(string, int, int) {}
 	}
-	s := &survey{live: l, prog: prog, objects: map[wire.Ino]map[uint64]*hurtObject{}, rebuilt: map[wire.Ino]bool{}, lines: []Hurt{}}
+	s := &survey{live: l, prog: prog, objects: map[wire.Ino]map[wire.ObjectID]*hurtObject{}, rebuilt: map[wire.Ino]bool{}, lines: []Hurt{}}
 	list := o.ListDamaged
 	if p.Snapshots { // a clone may have copied lost ranges into a PG that knows of no damage
 		list = o.List
@@ -148,10 +156,7 @@ func (s *survey) takeObjects(pool uint32, objs []wire.PGObject) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range objs {
-		cause := causes[o.Damage]
-		if cause == "" && o.Lost { // from an OSD of 0.3.0
-			cause = CauseShardsLost
-		}
+		cause := causeOf(o)
 		if cause == "" {
 			continue
 		}
@@ -164,11 +169,12 @@ func (s *survey) takeObjects(pool uint32, objs []wire.PGObject) {
 			continue
 		}
 		if s.objects[ino] == nil {
-			s.objects[ino] = map[uint64]*hurtObject{}
+			s.objects[ino] = map[wire.ObjectID]*hurtObject{}
 		}
-		h := cmp.Or(s.objects[ino][index], &hurtObject{id: wire.ObjectID{Pool: pool, Name: name}, cause: cause})
+		id := wire.ObjectID{Pool: pool, Name: name}
+		h := cmp.Or(s.objects[ino][id], &hurtObject{id: id, index: index, cause: cause})
 		h.certain = h.certain || o.Lost || cause != CausePGLost
-		s.objects[ino][index] = h
+		s.objects[ino][id] = h
 	}
 }
 
@@ -334,9 +340,15 @@ func (s *survey) addDirectory(ctx context.Context, inv *inventory, dir wire.Ino)
 
 // addNameless lists the damaged objects that no file reads, so that the list agrees with health.
 func (s *survey) addNameless() {
+	named := map[wire.ObjectID]bool{}
+	for _, line := range s.lines {
+		for _, id := range line.objects {
+			named[id] = true
+		}
+	}
 	for ino, objects := range s.objects {
 		for _, o := range objects {
-			if o.certain && !o.named {
+			if o.certain && !named[o.id] {
 				note := fmt.Sprintf("object %s: no file with a name reads the damaged part", o.id.Name)
 				s.lines = append(s.lines, Hurt{Ino: ino, In: inLive, Cause: o.cause, Note: note, objects: []wire.ObjectID{o.id}})
 			}
