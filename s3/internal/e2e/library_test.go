@@ -91,6 +91,19 @@ func serveSuite(t *testing.T) (url string) {
 	return listener.URL
 }
 
+// hangUpAtEnd closes the suite's connections, as the end of its own program would. Some of its tests
+// never read a download, which the gateway rightly counts as a request in progress.
+func hangUpAtEnd(t *testing.T, suite *integration.S3Conf) {
+	transport := suite.Config().HTTPClient.(*http.Client).Transport.(*http.Transport)
+	transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err == nil {
+			context.AfterFunc(t.Context(), func() { _ = conn.Close() }) // most are closed already
+		}
+		return conn, err
+	}
+}
+
 func TestTheSuiteOfVersitygw(t *testing.T) {
 	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull,
 		"AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "", "AWS_CA_BUNDLE": ""} {
@@ -99,10 +112,11 @@ func TestTheSuiteOfVersitygw(t *testing.T) {
 	text, err := os.ReadFile("testdata/expected-failures.txt")
 	must(t, err)
 	expected := strings.Fields(regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(string(text), ""))
+	suiteShortTimeout, suiteLongTimeout = time.Hour, time.Hour
 	suite := integration.NewS3Conf(integration.WithAccess(userKey.ID), integration.WithSecret(userKey.Secret),
 		integration.WithRegion(region), integration.WithEndpoint(serveSuite(t)))
+	hangUpAtEnd(t, suite)
 	tests := integration.GetIntTests()
-	suiteShortTimeout, suiteLongTimeout = time.Hour, time.Hour
 	for _, name := range expected {
 		if tests[name] == nil || !implemented.MatchString(name) {
 			t.Errorf("%s is expected to fail, but does not run", name)
