@@ -198,13 +198,16 @@ func TestWrongOrMissingSecretChangesNothing(t *testing.T) {
 		"capstan server --secret-from file:/nowhere --dir " + stateDir:    "no such file",
 		"capstan server --secret-from 'command:exit 3' --dir " + stateDir: "exit status 3",
 		"capstan init --advertise " + s.IP + " --dir " + stateDir:         "already belongs to a cluster",
-		"capstan status":                                              "is encrypted and locked",
-		"capstan" + osd:                                               "is encrypted: say with --secret-from",
-		"capstan" + osd + site.SecretFlag:                             "wrong secret",
-		"capstan osd fsck " + stateDir + "/osd.1":                     "wrong secret",
-		previous + " server --dir " + stateDir:                        "is not a server's directory",
+		"capstan health":                          "is encrypted and locked",
+		"capstan why":                             "is encrypted and locked",
+		"capstan daemon osd.1 status":             "is encrypted and locked",
+		"capstan status":                          "is encrypted and locked",
+		"capstan" + osd:                           "is encrypted: say with --secret-from",
+		"capstan" + osd + site.SecretFlag:         "wrong secret",
+		"capstan osd fsck " + stateDir + "/osd.1": "wrong secret",
+		previous + " server --dir " + stateDir:    "is not a server's directory",
 		previous + " init --advertise " + s.IP + " --dir " + stateDir: "already belongs to a cluster",
-		previous + osd:                                                "use the newer capstan",
+		previous + osd: "use the newer capstan",
 	} {
 		wantRefusal(t, s.Node, command, text)
 	}

@@ -142,7 +142,7 @@ func awaitHealthy(t *testing.T, h *harness.Node, servers int) {
 	awaitCommand(t, h, "capstan status --json", func(out string) bool {
 		var s health.Status
 		return json.Unmarshal([]byte(out), &s) == nil && s.Health == "ok" && len(s.Mons) == 3 &&
-			len(s.Standbys) == servers-1 && s.PGs.Filling == 0 && s.Growing == nil
+			len(s.Standbys) == servers-len(s.Ranks) && s.PGs.Filling == 0 && s.Growing == nil
 	})
 }
 

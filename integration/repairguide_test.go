@@ -26,7 +26,7 @@ import (
 // disks each. Then one disk of each server dies while a client writes.
 
 func TestRepairGuideAfterThreeLostDisks(t *testing.T) {
-	d := newDisaster(t)
+	d := newDisaster(t, 1)
 	d.do("Verify replicas", "Check the metadata", "Repair a directory", "Check a stopped OSD")
 	d.strike(false)
 	d.do("Replace the disks", "Give up the lost PGs")
@@ -37,8 +37,14 @@ func TestRepairGuideAfterThreeLostDisks(t *testing.T) {
 	d.do("Check the result")
 }
 
-func TestRepairGuideAfterALostJournal(t *testing.T) {
-	d := newDisaster(t)
+func TestRepairGuideAfterALostJournal(t *testing.T) { newDisaster(t, 1).loseJournal() }
+
+func TestLongRepairGuideAfterALostJournalOfRank1(t *testing.T) {
+	needLong(t)
+	newDisaster(t, 2).loseJournal()
+}
+
+func (d *disaster) loseJournal() {
 	d.strike(true)
 	d.do("Replace the disks", "If a journal is lost too")
 	d.stopLoad()
@@ -52,6 +58,7 @@ type disaster struct {
 	*guideSite
 	admin, writer *harness.Node
 	stopLoad      func()
+	journal       string // the prefix of the objects of the last rank's journal
 
 	mu     sync.Mutex
 	files  map[string][]byte // that were written and synced, by their paths from the root
@@ -59,9 +66,16 @@ type disaster struct {
 }
 
 // newDisaster fills directories with small and large files, and snapshots and clones some of them.
-func newDisaster(t *testing.T) *disaster {
+// The last of the ranks has /work.
+func newDisaster(t *testing.T, ranks int) *disaster {
 	d := &disaster{guideSite: newGuideSite(t, 2), files: map[string][]byte{}, recent: map[string]bool{}}
 	d.admin, d.writer = d.host("node1"), d.mount("client1")
+	d.journal = fmt.Sprintf("journal.%d.", ranks-1)
+	if ranks > 1 {
+		d.admin.Must(fmt.Sprint("capstan fs set ranks ", ranks))
+		d.writer.Must(fmt.Sprintf("mkdir mnt/work && setfattr -n ceph.dir.pin -v %d mnt/work", ranks-1))
+		awaitCommand(t, d.admin, "capstan fs subtrees", func(out string) bool { return strings.Contains(out, "/work") })
+	}
 	for i := range 160 {
 		must(t, d.write(fmt.Sprintf("/work/d%d/f%d", i%16, i), []int{100, 20_000, 20_000, 300_000, 20_000}[i%5]))
 	}
@@ -157,11 +171,11 @@ func (d *disaster) chooseOSDs(journal bool) []int {
 		return slices.Sorted(slices.Values(pgs[clustermap.PGNumOf(object, uint32(len(pgs)))].InSync))
 	}
 	if journal {
-		return holders("journal.0.head")
+		return holders(d.journal + "head")
 	}
 	for _, p := range pgs {
 		osds := slices.Sorted(slices.Values(p.InSync))
-		has := func(part string) bool { return slices.Equal(holders("journal.0."+part), osds) }
+		has := func(part string) bool { return slices.Equal(holders(d.journal+part), osds) }
 		if !slices.ContainsFunc([]string{"head", "00000000", "00000001", "00000002", "00000003"}, has) {
 			return osds
 		}
