@@ -63,7 +63,15 @@ func (f *Files) dataIn(o *op.Op, in *inode.Inode, r extent.Range) (data []extent
 }
 
 // Seek finds the first data, or the first hole, at or behind off. The end of the file counts as a hole.
-func (f *Files) Seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (uint64, error) {
+func (f *Files) Seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (found uint64, err error) {
+	err = f.inOneLife(o, func() (err error) {
+		found, err = f.seek(o, h, off, hole)
+		return err
+	})
+	return found, err
+}
+
+func (f *Files) seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (uint64, error) {
 	in := h.Inode
 	size, err := f.settle(o, h)
 	switch dense := !in.IsFile() || in.Inline.Active(); {
@@ -175,11 +183,12 @@ type rangeCopy struct {
 	at       uint64
 	shift    uint64 // added to get the destination's offset, modulo 2^64
 	moved    uint64
+	life     uint64 // of the client when the source was settled
 }
 
 // Copy copies up to n bytes with their holes, and says how many. It locks one file at a time.
 func (f *Files) Copy(o *op.Op, from *inode.Handle, fromOff uint64, to *inode.Handle, toOff, n uint64) (uint64, error) {
-	cp := rangeCopy{Files: f, o: o, from: from, to: to, at: fromOff, shift: toOff - fromOff}
+	cp := rangeCopy{Files: f, o: o, from: from, to: to, at: fromOff, shift: toOff - fromOff, life: f.Sessions.Life}
 	cp.with(to)
 	if !from.Read || !to.Write || to.Append {
 		return 0, syscall.EBADF
@@ -204,19 +213,31 @@ func (cp *rangeCopy) with(h *inode.Handle) *inode.Handle {
 	return h
 }
 
-// step copies the hole at cp.at, if there is one, and a chunk behind it.
-func (cp *rangeCopy) step(end, size uint64) (err error) {
+// survey finds the data of the first chunk behind any hole at cp.at, and where that chunk ends.
+func (cp *rangeCopy) survey(end, size uint64) (data []extent.Range, _ uint64, err error) {
 	in, start := cp.with(cp.from).Inode, cp.at
-	if in.Attr.Sparse {
-		if start, err = cp.nextData(cp.o, in, start, size); err != nil {
-			return err
-		}
+	if cp.life != cp.Sessions.Life {
+		cp.life = cp.Sessions.Life
+		_, err = cp.settle(cp.o, cp.from)
 	}
-	var data []extent.Range
-	if start < end {
+	if err == nil && in.Attr.Sparse {
+		start, err = cp.nextData(cp.o, in, start, size)
+	}
+	if err == nil && start < end {
 		end = min(end, start+uint64(min(max(cp.Data.Budget.Limit()/4/extent.BlockBytes, 1)*extent.BlockBytes, copyChunk)))
 		data, err = cp.dataIn(cp.o, in, extent.Between(start, end))
 	}
+	return data, end, err
+}
+
+// step copies the hole at cp.at, if there is one, and a chunk behind it.
+func (cp *rangeCopy) step(limit, size uint64) error {
+	var data []extent.Range
+	var end uint64
+	err := cp.inOneLife(cp.o, func() (err error) {
+		data, end, err = cp.survey(limit, size)
+		return err
+	})
 	for i := 0; i < len(data) && err == nil; i++ {
 		if r := data[i]; cp.holeUpTo(r.Off, &err) {
 			cp.o.Unlock(0)

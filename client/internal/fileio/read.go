@@ -23,23 +23,52 @@ func usable(h *inode.Handle) error {
 	return syscall.EINVAL
 }
 
-// Read reads r, and again if an eviction has failed that. With page the kernel keeps the result. Such
-// a read does not wait for caps here (B3): without Fc its pages count as outdated.
-func (f *Files) Read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
+// inOneLife repeats a call that reads objects until no eviction has come between its caps and its result.
+// An evicted client no longer keeps a file from being purged, and absent objects look like holes.
+func (f *Files) inOneLife(o *op.Op, call func() error) error {
 	for {
-		if h.Inode.Stranded {
-			if err := f.Sessions.AwaitReclaim(o); err != nil {
-				return nil, err
-			}
-		}
 		life := f.Sessions.Life
-		data, err := f.read(o, h, r, page)
+		err := call()
 		f.Sessions.CheckFence(o, life, err)
-		if life == f.Sessions.Life || !errors.Is(err, objio.ErrObject) {
-			f.Usage.Moved(h.Inode, usage.ActorOf(o), len(data), 0)
-			return data, err
+		if life == f.Sessions.Life || errors.Is(err, op.ErrInterrupted) {
+			return err
+		}
+		if o.Loan != nil {
+			o.Loan.Return()
 		}
 	}
+}
+
+// Read reads r. With page the kernel keeps the result. Such a read does not wait for caps here (B3):
+// without Fc its pages count as outdated.
+func (f *Files) Read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
+	return f.ReadAfter(o, h, r, page, func() error { return nil })
+}
+
+// ReadAfter is Read for a caller that waits for caps itself, in admit. That runs again after an eviction.
+func (f *Files) ReadAfter(o *op.Op, h *inode.Handle, r extent.Range, page bool, admit func() error) (data []byte, _ error) {
+	err := f.inOneLife(o, func() (err error) {
+		if err = admit(); err == nil && h.Inode.Stranded {
+			err = f.Sessions.AwaitReclaim(o)
+		}
+		if err == nil {
+			data, err = f.read(o, h, r, page)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	f.Usage.Moved(h.Inode, usage.ActorOf(o), len(data), 0)
+	return data, nil
+}
+
+// keep gets a cap for a file that an eviction has left without one. It fails if the file is gone.
+func (f *Files) keep(o *op.Op, h *inode.Handle) error {
+	if h.Life == f.Sessions.Life || h.Inode.Cap.ID() != 0 {
+		return nil
+	}
+	return f.Requests.Fetch(o, h.Inode, wire.MaskFile)
 }
 
 func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
@@ -54,6 +83,9 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		in.Activate() // a tick tells the rank what it wants
 	}
 	if page {
+		if err := f.keep(o, h); err != nil {
+			return nil, err
+		}
 		f.Kernel.Filling(in)
 	} else if err := f.Caps.Await(o, in, capability.Need{Bits: caps.FileRd, Range: r, Handle: h}); err != nil {
 		return nil, err

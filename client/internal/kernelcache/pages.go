@@ -155,16 +155,19 @@ func (c *Cache) readPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 		defer m.EndIO(io)
 		c.evictBases(o, m, int(r.Len()))
 	}
-	reads.Block(r)
-	err := c.admitRead(o, in)
-	reads.Unblock(r)
-	if err != nil {
-		return nil, err
-	} else if m == nil {
-		return c.files.Read(o, h, r, true)
+	var current pagebase.Epoch
+	data, err := c.files.ReadAfter(o, h, r, true, func() error {
+		reads.Block(r)
+		defer reads.Unblock(r)
+		err := c.admitRead(o, in)
+		if m != nil {
+			current = epoch(m)
+		}
+		return err
+	})
+	if m == nil {
+		return data, err
 	}
-	current := epoch(m)
-	data, err := c.files.Read(o, h, r, true)
 	if len(io.Raced) > 0 {
 		current = 0
 	}
