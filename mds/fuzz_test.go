@@ -21,7 +21,7 @@ func TestClientsThatSayAnything(t *testing.T) {
 		seeds = 8
 	}
 	t.Run("replayed create of an existing file", func(t *testing.T) { sayAnything(t, 38, steps) })
-	for seed := int64(1); seed <= seeds; seed++ {
+	for _, seed := range searchSeeds(t, seeds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { sayAnything(t, seed, steps) })
 	}
 }

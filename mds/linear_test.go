@@ -136,7 +136,7 @@ func TestAnswersFitOneOrderOverCrashes(t *testing.T) {
 	if testing.Short() {
 		runs = 20
 	}
-	for seed := int64(1); seed <= runs; seed++ {
+	for _, seed := range searchSeeds(t, runs) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { linRun(t, seed) })
 	}
 }

@@ -27,7 +27,7 @@ func TestAnswersOfRanksFitOneOrder(t *testing.T) {
 	if n, err := strconv.Atoi(os.Getenv("CAPSTAN_SEEDS")); err == nil {
 		seeds = int64(n)
 	}
-	for seed := int64(1); seed <= seeds; seed++ {
+	for _, seed := range searchSeeds(t, seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { playRace(t, seed) })
 	}
 }

@@ -27,7 +27,7 @@ func TestRanksHandDirectoriesAround(t *testing.T) {
 		seeds = int64(n)
 	}
 	pins, filled, deaths, together := 0, 0, 0, 0
-	for seed := int64(1); seed <= seeds; seed++ {
+	for _, seed := range searchSeeds(t, seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			p, f, d, n := playRanks(t, seed)
 			pins, filled, deaths, together = pins+p, filled+f, deaths+d, together+n
