@@ -19,10 +19,10 @@ endif
 
 .PHONY: help demo build clean check bench sim diagrams docs
 
-# It lists the targets whose comment begins with ##.
+# It lists the targets whose comment begins with ##, and with ALL=1 those with # too.
 help:
-	@sed -nE 's/^([a-z-]+):.* ## (.*)/  make \1\t\2/p' Makefile | expand -t 18
-	@echo 'docs/internals/testing.md has the other targets.'
+	@sed -nE 's/^([a-z][a-z0-9 -]*):.* ##$(if $(ALL),?) (.*)/  make \1\t\2/p' Makefile | expand -t $(if $(ALL),27,18)
+	@$(if $(ALL),,echo 'make help ALL=1 lists the other targets.')
 
 demo: build $(if $(S3),build-s3) ## run a cluster and a mount in one process; S3=127.0.0.1:9000 adds a gateway
 	@exec bin/capstan demo $(if $(S3),--s3 $(S3))
@@ -229,7 +229,7 @@ check: lint compat python-check $(if $(WITH_S3),s3-check) ## run the linters, an
 	$(GO) test ./internal/archtest ./internal/doctest ./internal/shell/conf ./internal/base/metrics
 	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/base/wrong ./internal/app/cluster/health ./cmd/capstan
 
-bench:
+bench: # single components: messages, the journal, the store, the rank and its locks
 	$(GO) test -run '^$$' -bench . -benchmem ./wire ./msgr ./journal ./osd/... ./mds ./locker
 
 .PHONY: figures

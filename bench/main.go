@@ -1,9 +1,3 @@
-// Command bench runs the measurements of docs/performance.md. Each has a sub-command:
-//
-//	go run ./bench NAME [flags]
-//
-// A new measurement of a mount is a workload in internal/fsbench/workloads.go, which compare runs on every
-// peer. Package rig starts clusters and mounts, and removes them however the run ends.
 package main
 
 import (

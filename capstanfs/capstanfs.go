@@ -1,12 +1,3 @@
-// Package capstanfs uses a Capstan file system from a Go program, without a mount.
-//
-// The methods of [FS] and [File] behave like those of package os with the same names, and return
-// the same errors. All may be called concurrently. They are coherent with every mount and every
-// other FS, and they wait while the cluster is unavailable.
-//
-// Paths and the targets of symbolic links are resolved as after chroot(2) to the root of the FS.
-// Permissions are checked against the user, groups and capabilities that the process had when it
-// connected. Its umask of that time applies.
 package capstanfs
 
 import (

@@ -5,7 +5,7 @@
 //	kernel ◀─ Notifier ────────────── │ Client │ ◀─ Reply, CapGrant, Safe ─
 //	                                  └────────┘ ── object ops ─▶ OSDs
 //
-// The work is done by the components in internal/, which wiring.go connects and
-// docs/internals/architecture.md lists. A method of Client begins an operation (internal/op), locks the
-// inodes that it names, and calls one of them. Package internal/lock states the order of the locks.
+// The work is done by the components in internal/, which wiring.go connects.
+// A method of Client begins an operation (internal/op), locks the inodes that it names, and calls
+// one of them. Package internal/lock states the order of the locks.
 package client

@@ -19,7 +19,7 @@
 // directories have their dentries).
 //
 // This package is wiring (rank.go), Step (step.go) and the exported types. The logic is in the
-// components under internal/, which docs/internals/architecture.md lists. What a component needs
+// components under internal/, which docs/internals/architecture.md introduces. What a component needs
 // from those above it is a small adapter here, such as logHost or cacheHost.
 //
 // Start at step.go, then internal/request, internal/ops/create.go and internal/cache.

@@ -13,7 +13,7 @@
 // when every member of S has acknowledged it in the current interval.
 //
 // This package dispatches events and runs clients' operations. Everything else is in the
-// components under internal/, which docs/internals/architecture.md lists.
+// components under internal/, which docs/internals/architecture.md introduces.
 //
 // Start at osd.go (events), pg.go (how the components of a PG are connected), adopt.go (a new
 // interval) and op.go.

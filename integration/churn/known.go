@@ -1,7 +1,7 @@
 package churn
 
 // knownFailure is a fault of the product that is not fixed yet. Its signature must accept no other
-// fault. The change that fixes it removes it from here and from docs/internals/churn.md.
+// fault. The change that fixes it removes it from here and from the changelog.
 type knownFailure struct {
 	name      string
 	rule      rule

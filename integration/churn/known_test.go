@@ -47,19 +47,19 @@ func TestAKnownFailureHidesNoFindingBesideIt(t *testing.T) {
 	}
 }
 
-func TestThePageListsTheKnownFailures(t *testing.T) {
-	page, err := os.ReadFile("../../docs/internals/churn.md")
+func TestTheChangelogListsTheKnownFailures(t *testing.T) {
+	page, err := os.ReadFile("../../CHANGELOG.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var listed, known []string
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\|").FindAllSubmatch(page, -1) {
+	for _, row := range regexp.MustCompile(`<!-- churn: ([a-z-]+) -->`).FindAllSubmatch(page, -1) {
 		listed = append(listed, string(row[1]))
 	}
 	for _, k := range knownFailures {
 		known = append(known, k.name)
 	}
 	if !slices.Equal(listed, known) {
-		t.Errorf("the page lists %q, want %q", listed, known)
+		t.Errorf("the changelog lists %q, want %q", listed, known)
 	}
 }

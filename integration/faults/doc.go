@@ -7,4 +7,92 @@
 // `make faults` runs TestFaults, `make fault-times` TestFaultTimes and `make fault-load` TestLoad.
 // Package site has the cluster and the kinds of fault, and package absence those of a lone writer.
 // Start at faults_test.go, then checkers_test.go.
+//
+// # Cycles
+//
+// `make faults` sets up three servers and two clients in network namespaces, each server on an ext4
+// image of its own. A cycle injects one fault, repairs it and waits until the applications go on.
+// The faults are kills, pauses, nftables partitions (also one-way), full disks, and power loss on
+// one or all servers. Power loss shuts ext4 down without flushing its journal or dirty pages; it
+// does not model a disk's own cache. Odd seeds use two ranks. A further cluster runs `CODED_CYCLES`
+// (3) faults while it encodes whatever rests. Another runs `COMPRESSED_CYCLES` (3) while it
+// compresses files of text, random bytes and holes. The seed chooses between copies and the profile
+// 2+1.
+//
+//	make faults                                  # each kind of fault once
+//	make faults CYCLES=200 JOBS=3                # shared among three clusters
+//	make faults SEED=7 FAULTS=power LOGS=/tmp/logs
+//	make faults FAULTS=away-alone LASTS=17 RUN=seed   # for 17 s, and without the further clusters
+//
+// Faults end on either side of each timeout: 3 s for leases and the reconnect window, 10 s for a
+// revoke, 15 s for a session's validity and 20 s for a silent connection. The kind `pair` adds a
+// server's fault to a client's. The timeouts are the defaults, but `mds_recovery_budget` is 1 s, so
+// that journals roll soon.
+//
+// One more cluster is converted to encryption and rotates its secret, with power losses during
+// both. It then suffers `ENCRYPTED_CYCLES` of the other faults, three by default.
+//
+// Applications on both clients check that synced files stay whole, that flock and fcntl locks
+// exclude, and that overwrites and renames are linearizable. They also take snapshots of writes
+// that depend on each other, and read them again after later faults. A system call may fail only on
+// a client that is the victim, or with ENOSPC while a disk is full. The run ends with new mounts
+// that read everything, health ok and a clean fsck. A seed repeats the faults, but not their timing
+// within the applications.
+//
+// A further cluster keeps each kind of fault until `capstan why` names its victim. A new kind needs
+// a pattern in `diagnoses`, in `integration/faults/why_test.go`.
+//
+// Another one aims its faults at snapshots: it kills a rank just after one, and pauses a writer
+// during one. `make fault-bugs` repeats that with a seeded bug for each snapshot rule, and expects
+// it to fail.
+//
+// # Absent writers
+//
+// The applications above share all their files, so they soon have a silent client evicted. These
+// kinds use a third host, whose files nobody else needs. It syncs some files, and the test pushes
+// them out of the journal. When the fault begins, the host holds locks and buffers, and appends to,
+// creates and replaces files.
+//
+//   - `away-alone`: the host is cut off.
+//   - `away-failover`: the host is cut off or paused, and misses one or two failovers.
+//   - `away-visited`: the host is cut off from all servers or from one, while another host reads, changes or
+//     snapshots some of its files.
+//   - `away-crash`: the host crashes with every MDS, so that no warm cache is left.
+//   - `session-expiry`: the host is cut off for about 300 s. It ends every fifth seed that has 30 cycles or
+//     more.
+//
+// Package `internal/testkit/witness` then checks these rules, here, in `make churn` and in
+// `sim/livesim`:
+//
+//   - What was synced is there for the first read, stat, snapshot and append. Each has its own
+//     directory, because any use may make the rank recover a size.
+//   - A file that was closed and synced keeps its mtime.
+//   - A mount that survives loses no lock, and no data of a file that nobody else has changed.
+//   - Each other file that it has closed is whole, or `capstan lost` and the events name it.
+//   - A snapshot has what was closed before it, or it fails, or the loss is named.
+//
+// # Pauses
+//
+// docs/performance.md has the method of `make fault-times`. These are its rows, with their targets:
+//
+//   - 1: kill -9 of the active MDS (1.5 s).
+//   - 1m: the same with a million cached inodes and 2000 caps (1.5 s).
+//   - 1c: the same after one client has created the million files, and keeps many caps (1.5 s).
+//   - 2a, 2b, 2c: the active MDS, an OSD, or the server with rank 0 falls silent (5 s).
+//   - 3: the server with the monitor leader and rank 0 falls silent (6 s).
+//   - 4a, 4b: an OSD or a server restarts after SIGTERM (0.3 s).
+//   - 5: all daemons are killed and restarted (no error).
+//   - 6: kill -9 of a mount that holds caps and locks (2 s).
+//   - 7: a client is cut off while a peer wants its file (other files are kept).
+//   - 8: a client's network returns (2 s).
+//
+// Rows 6 and 7 time the other client, and row 8 counts from the end of a partition of 10 to 20 s.
+//
+// Rows 1m and 1c take too long for `make figures`. Run them with `make fault-times ROWS="1c 1m"`;
+// they use `mds_cache_memory = "4GiB"`. Row 1c missed its target when it was last run. Clients must
+// declare every cap again, and a successor must read the inodes that it has not seen change. Most
+// of that work is on one thread of the rank. The recovery budget limits the number of caps.
+//
+// `make fault-load` tests the default timeouts for ten minutes at a load average of 20. It fails on
+// a failover or an eviction.
 package faults

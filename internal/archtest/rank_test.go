@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// rankLayers lists the packages of mds/internal in the order of docs/internals/architecture.md. Each
+// rankLayers lists the packages of mds/internal in the order of their imports. Each
 // is a pure core, and may import rankLeaves and those before it, unless allowed lists its imports.
 var rankLayers = []string{
 	"timer errno waits damage env trace fairshare",

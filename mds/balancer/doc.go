@@ -21,4 +21,42 @@
 // It opens nothing, reads no clock and draws no numbers: hours of it run in a test.
 //
 // Start at balancer.go, then plan.go.
+//
+// # Load
+//
+// Each request charges an estimated cost to its directory: 93 µs for a read, 232 µs for a change
+// and 3.3 µs per listed entry, as measured by `go run ./bench ranksim`. Charges halve every
+// `mds_balance_interval`, and 100 % load is one CPU. Each interval, ranks report their 64 busiest
+// directories to rank 0, which plans. Its history is lost at failover.
+//
+// # Planning
+//
+// A directory moves only if all of these hold:
+//
+//   - Every rank has been active for three intervals, and the busiest exceeds
+//     `mds_balance_min_load`.
+//   - The plan relieves that rank by `mds_balance_min_gain`. A directory counts with the lowest of
+//     its last three loads, so bursts move nothing.
+//   - It has not moved for 30 intervals. This doubles with each move.
+//   - It has no pin on, above or below it.
+//
+// The planner repeatedly moves a directory from the busiest rank to the idlest. It prefers the
+// highest directory with at most 20 000 entries below it. A saturated rank hides its true demand,
+// so it is unloaded to a quarter of `mds_balance_min_load`. A rank runs 16 exports at once.
+//
+// A directory that is hot in itself is spread over ranks. This slows stat and lookups, so it
+// requires twice `mds_balance_min_load` and at least `mds_balance_names` writing clients. The
+// planner divides the clients of busy ranks by the number of busy and idle ranks. A directory with
+// more clients than this fair share gets one rank per share.
+//
+// # Reverting
+//
+// After four intervals the balancer measures the plan. It reverts if:
+//
+//   - Total throughput fell below 95 %, as when ranks share a CPU. Planning then pauses for ten
+//     minutes, doubling each time up to 32 times that. A spread directory is reverted only for this
+//     reason, and reads do not count for it.
+//   - The load of the moved directories fell below 70 % while others stayed busy, which suggests a
+//     slow host.
+//   - The load has shifted, and the busiest rank would be better off without the plan.
 package balancer

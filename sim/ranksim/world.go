@@ -27,7 +27,7 @@ type Params struct {
 }
 
 // Defaults are those of a cluster on one switch with flash. Frame is what the daemon costs beyond its core:
-// docs/internals/measuring.md has where it comes from.
+// bench/doc.go has where it comes from.
 func Defaults() Params {
 	return Params{Net: 30_000, Journal: 250_000, Object: 250_000, Frame: 40_000, FreezeNs: 300_000_000}
 }

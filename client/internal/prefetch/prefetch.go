@@ -1,14 +1,3 @@
-// Package prefetch reads ahead of a program that goes through many files; see
-// docs/internals/prefetch.md. It makes five guesses:
-//
-//   - A program that lists one directory after another will list their subdirectories.
-//   - One that opens one new file after another will read the other files of their directories.
-//   - One that looks up many names of a directory will look up more.
-//   - One that creates numbered names will create the next (series.go).
-//   - One that stats the files of its listing in turn will stat the rest (stat.go).
-//
-// What the first four fetch is cached under caps and leases as usual, so a wrong guess costs only work.
-// They take no cap from a writer.
 package prefetch
 
 import (
