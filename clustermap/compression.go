@@ -1,6 +1,6 @@
 package clustermap
 
-// Compression says whether a pool's data at rest is compressed (docs/internals/compression.md).
+// Compression says whether a pool's data at rest is compressed (docs/internals/erasure.md).
 type Compression uint8
 
 // The states. A pool never returns to the first.

@@ -61,7 +61,7 @@ type CodeInfo struct {
 	Repair string // "": nothing, it is left
 }
 
-// Codes is the table of docs/reference/fsck.md, in the order in which things are looked at.
+// Codes is the table of docs/guides/repair.md, in the order in which things are looked at.
 var Codes = []CodeInfo{
 	{JournalDamaged, "A journal is unreadable or lost durable records. The check stops.", "apply the readable entries and start a new journal (--undo leaves this)"},
 	{UpdatesLost, "A directory changed in a lost part of a journal. Only a repair reports this.", "keep what the other entries say; review the directory"},
@@ -160,7 +160,7 @@ func (f *Finding) Text() string {
 	return s
 }
 
-// WriteCodes writes the table of docs/reference/fsck.md.
+// WriteCodes writes the table of docs/guides/repair.md.
 func WriteCodes(w io.Writer) error {
 	_, err := fmt.Fprint(w, "| code | meaning | repair |\n|---|---|---|\n")
 	for _, c := range Codes {

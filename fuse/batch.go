@@ -31,7 +31,7 @@ const (
 
 func isBatchNode(node uint64) bool { return node>>inoBits == batchTag }
 
-// batchFiles serves the batch files of a mount; see docs/internals/batch.md.
+// batchFiles serves the batch files of a mount; see docs/internals/data.md.
 type batchFiles struct {
 	fs      *fileSystem
 	enabled bool

@@ -46,7 +46,7 @@ func batchCat(t *testing.T) string {
 	t.Helper()
 	need(t, "gcc")
 	dir := leash.Dir(t, "example")
-	must(t, os.WriteFile(dir+"/batchcat.c", []byte(listing(t, "docs/reference/batch.md", "An example in C", "c")), 0o644))
+	must(t, os.WriteFile(dir+"/batchcat.c", []byte(listing(t, "docs/reference/interfaces.md", "An example in C", "c")), 0o644))
 	sh(t, dir, "chmod 755 .; gcc -Wall -Wextra -Werror -o batchcat batchcat.c")
 	return dir + "/batchcat"
 }

@@ -199,12 +199,13 @@ case "$*" in
 esac
 `
 
-// TestGuidesOnServers types the shell-session blocks of a guide on the servers that their prompts
+// TestGuidesOnServers types the shell-session blocks of two guides on the servers that their prompts
 // name. Meanwhile one client writes files and another reads them, and neither may see an error.
 func TestGuidesOnServers(t *testing.T) {
 	site := newGuideSite(t, 1)
 	defer site.startLoad()()
-	site.follow(guidePage(t, "storage.md"))
+	site.follow(guidePage(t, "disks.md"))
+	site.follow(guidePage(t, "pools.md"))
 }
 
 func guidePage(t *testing.T, name string) doctest.Page {

@@ -260,7 +260,7 @@ func (r *Report) WriteTAP(w io.Writer) error {
 	return nil
 }
 
-// WriteJSON prints the whole report; docs/reference/lockcert.md describes it.
+// WriteJSON prints the whole report; docs/guides/conformance.md describes it.
 func (r *Report) WriteJSON(w io.Writer) error {
 	type result struct {
 		Result

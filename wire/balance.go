@@ -1,6 +1,6 @@
 package wire
 
-// The conversation of ranks about their load (docs/internals/balancer.md). Each tells rank 0 every few seconds what it
+// The conversation of ranks about their load (mds/balancer). Each tells rank 0 every few seconds what it
 // has to do, and rank 0 asks for directories to be handed over. Nothing here is kept or said again: a report
 // that is lost is followed by the next one, and of a move that nobody speaks of any more the reports tell.
 const (

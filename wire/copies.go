@@ -1,6 +1,6 @@
 package wire
 
-// The conversation of ranks that have names of one directory together (docs/internals/frags.md, level 1 of DirLock). The rank that
+// The conversation of ranks that have names of one directory together (docs/internals/ranks.md, level 1 of DirLock). The rank that
 // has the directory gives each of them a copy of it. Copies have no contents: they are what the words of package
 // locker are about, which say when each rank may change names, and when clients may trust them all. A copy
 // is known by the directory and a number, which rises over the lives of its giver: what is said of another one means nothing.

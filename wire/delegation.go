@@ -6,7 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 )
 
-// Asynchronous directory operations; see docs/internals/delegation.md.
+// Asynchronous directory operations; see docs/internals/caps.md.
 
 // MaxDelegatedInos is the most inode numbers that one OpDelegate returns.
 const MaxDelegatedInos = 1024
@@ -32,7 +32,7 @@ type Vacate struct {
 }
 
 // DormantCaps are those that a client uses on the file GivenIno when it sends an asynchronous lookup;
-// see docs/internals/diskcache.md.
+// see docs/internals/data.md.
 const DormantCaps = caps.AllShared | caps.FileRd | caps.FileCache
 
 // TruncateCaps are given up with an asynchronous truncation, also those that a message in transit

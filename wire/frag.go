@@ -1,6 +1,6 @@
 package wire
 
-// Fragments of a large directory that are with other ranks (docs/internals/frags.md). A fragment is a directory of its own
+// Fragments of a large directory that are with other ranks (docs/internals/ranks.md). A fragment is a directory of its own
 // with a number that no user sees. The rank that has the directory tells clients, in a Redirect, where the names of a
 // part of it are; they name the fragment in place of the directory there, and go on showing the directory.
 

@@ -110,7 +110,7 @@ func printPlan(out io.Writer, s *mds.BalanceState) {
 		printMoves(out, p)
 	}
 	if !s.On {
-		_, _ = fmt.Fprintln(out, "The balancer is off: nothing is moved. `capstan balance on` turns it on (docs/internals/balancer.md).")
+		_, _ = fmt.Fprintln(out, "The balancer is off: nothing is moved. `capstan balance on` turns it on (docs/guides/maintenance.md).")
 	}
 }
 

@@ -53,7 +53,7 @@ func traceCmd() *cobra.Command {
 		return out.end(traceAll(cmd, w.admin, names, ino, long, out))
 	})
 	cmd := &cobra.Command{Use: "trace [MDS]", Short: "Stream lock and cap events as JSON lines, or check them", Args: cobra.MaximumNArgs(1),
-		Long: `Prints one JSON object per lock or cap event. See docs/reference/diagnostics.md.
+		Long: `Prints one JSON object per lock or cap event. See docs/reference/interfaces.md.
 
 --check verifies a recorded trace against the lock tables and names the first illegal step. It
 needs no cluster. Exit status: 0 legal, 1 illegal, 2 incomplete or unreadable.

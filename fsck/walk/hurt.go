@@ -48,7 +48,7 @@ type Range struct {
 // Cause says what has happened.
 type Cause string
 
-// The causes. docs/reference/damage.md explains them.
+// The causes. docs/guides/repair.md explains them.
 const (
 	CausePGLost        Cause = "pg-lost"
 	CauseShardsLost    Cause = "shards-lost"

@@ -17,7 +17,7 @@ var misplaced = []struct {
 	{regexp.MustCompile(`§|[(\[](?:` + idPattern + `)\b`).MatchString,
 		"rule ids belong under docs/internals", []string{"docs/reference/lock-tables.md"}},
 	{regexp.MustCompile(`\b0\.[1-3]\.0\b`).MatchString,
-		"older releases belong in docs/guides/upgrading.md", []string{"docs/guides/upgrading.md"}},
+		"older releases belong in the changelog or docs/guides/upgrading.md", []string{"docs/guides/upgrading.md"}},
 	{regexp.MustCompile(`\bdev (?:kill|down)\b|^\$ capstan dev up`).MatchString,
 		"show a real cluster's commands, and stage the test in a <!-- $ comment -->",
 		[]string{"README.md", "docs/guides/conformance.md", "docs/reference/cli.md"}},
@@ -64,7 +64,7 @@ func TestInternalsAreRecognized(t *testing.T) {
 		"$ capstan dev kill --dir /var/tmp/capstan osd.1":    1,
 		"Version 0.4.0 effaced 1048576 bytes of PG 2.7 (OK)": 0,
 	} {
-		if got := adviceFor("docs/guides/storage.md", line); len(got) != want {
+		if got := adviceFor("docs/guides/disks.md", line); len(got) != want {
 			t.Errorf("%q: got %q, want %d findings", line, got, want)
 		}
 	}

@@ -71,7 +71,7 @@ func rulePages(file string) []string {
 	case dir == "mon":
 		return []string{"replication", "recovery"}
 	case dir == "mds" || dir == "client" || dir == "fuse":
-		return []string{"locks", "caps", "recovery", "ranks", "frags", "data", "kernel", "delegation", "inline"}
+		return []string{"locks", "caps", "recovery", "ranks", "data", "kernel"}
 	}
 	return nil // any
 }

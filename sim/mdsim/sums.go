@@ -7,7 +7,7 @@ import (
 )
 
 // Recursive statistics. A read has everything that anybody was answered before it began, over any number of ranks, unless one of
-// these did not answer for long (docs/internals/rstats.md). So it is a part of the history like any other answer, and of what went on
+// these did not answer for long (docs/internals/quotas.md). So it is a part of the history like any other answer, and of what went on
 // at the same time each change may be in it or not.
 
 // sumsPatience is less than the time after which a rank gives up on another one.

@@ -17,7 +17,7 @@ import (
 )
 
 // With Options.Compress, the coded pool is also compressed, and its transactions are checked against
-// CP1, CP4 and CP5 of docs/internals/compression.md. The writers' models check CP2.
+// CP1, CP4 and CP5 of docs/internals/erasure.md. The writers' models check CP2.
 
 // frameBytes is small, so that the small objects have several frames, and some span two shards.
 const frameBytes = 2 * blockBytes

@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/mon"
 )
 
-// An operator takes an OSD away while everything else happens, as docs/guides/storage.md says: `osd drain` gives its share
+// An operator takes an OSD away while everything else happens, as docs/guides/disks.md says: `osd drain` gives its share
 // to others, it is stopped when no PG names it any more, and `osd rm` forgets it. Nothing of it comes back, its store is
 // gone for the others, and all that the checkers ask is asked of those that are left.
 

@@ -2,7 +2,7 @@
 //
 //	bench compare ─────┐                    ┌─▶ README.md and its chart
 //	                   ├─▶ results.json ────┼─▶ docs/performance.md
-//	make fault-times ──┘                    └─▶ docs/guides/failures.md
+//	make fault-times ──┘                    └─▶ docs/reference/guarantees.md
 //
 // results.go lists the published workloads and faults, and pages.go the places where they appear.
 // Only this file and measure.go run programs or touch files.

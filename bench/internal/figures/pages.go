@@ -16,7 +16,7 @@ type section struct {
 
 var sections = []section{
 	{"README.md", "headline", headline},
-	{"docs/guides/failures.md", "pauses", pauseTable},
+	{"docs/reference/guarantees.md", "pauses", pauseTable},
 	{"docs/performance.md", "conditions", conditions},
 	{"docs/performance.md", "rates", func(r results) string { return comparison(r, workloads, rate) }},
 	{"docs/performance.md", "cpu", func(r results) string { return comparison(r, workloads, cpuMicros) }},

@@ -30,7 +30,7 @@ import (
 // Queue: threads spread over the mounts ask for one flock, one after the other. It prints how many
 // were served in another order, and the time per hand-over. That order proves nothing of a network
 // file system. With -list 'capstan locks --conf CONF --json "$1"' it does: the grants, sorted by
-// their tickets (docs/reference/filelocks.md), must match the queue that the command has shown.
+// their tickets (docs/reference/guarantees.md), must match the queue that the command has shown.
 func Probe() {
 	n := rig.Count("n", 2000, "hand-overs")
 	waiters := rig.Count("waiters", 200, "threads in the queue")

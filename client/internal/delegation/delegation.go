@@ -1,5 +1,5 @@
 // Package delegation lets a client change directories that it uses alone before the rank has heard of
-// it; see docs/internals/delegation.md.
+// it; see docs/internals/caps.md.
 //
 // A delegation is Fx on a directory. It is kept apart from the other bits, because no cache rests on
 // it: the client can give it up at any moment, in order with the requests that it has sent under it.

@@ -1,5 +1,5 @@
 // Package delegationstate tracks Fx on one directory, and decides when asking for it pays; see
-// docs/internals/delegation.md. It is a pure core: package delegation acts on it.
+// docs/internals/caps.md. It is a pure core: package delegation acts on it.
 package delegationstate
 
 import (

@@ -1,4 +1,4 @@
-// Package diskcache keeps file data on a local disk; see docs/internals/diskcache.md.
+// Package diskcache keeps file data on a local disk; see docs/internals/data.md.
 //
 // An entry is one block of one version of a file, so it never changes and is never invalidated. The
 // disk is not trusted: whatever it fails to deliver whole and in time is read from the OSDs.

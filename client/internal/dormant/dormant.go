@@ -1,5 +1,5 @@
 // Package dormant lets a client read more files than it may hold caps on, without waiting for their
-// rank; see docs/internals/diskcache.md.
+// rank; see docs/internals/data.md.
 //
 // While a client has Fc on a directory, the read delegation, no file in it changes. So when it gives
 // back the caps on such a file, they only become dormant: it keeps the attributes, uses the caps again

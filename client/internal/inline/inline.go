@@ -1,4 +1,4 @@
-// Package inline caches the data of small files that keep it in their inodes (docs/internals/inline.md).
+// Package inline caches the data of small files that keep it in their inodes (docs/internals/data.md).
 // Such data never changes, so a copy is good while the latest cap says that the file is inline.
 package inline
 

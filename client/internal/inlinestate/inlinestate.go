@@ -1,5 +1,5 @@
 // Package inlinestate tracks whether one file keeps its data in its inode, or may come to do so
-// (docs/internals/inline.md). It is a pure core: package inline bounds the cached data of all files.
+// (docs/internals/data.md). It is a pure core: package inline bounds the cached data of all files.
 package inlinestate
 
 // File is the state of one file. The inode's lock guards it.

@@ -1,5 +1,5 @@
 // Package pathread resolves a path, checks permissions and reads a file in one operation, for the items
-// of a batch; see docs/internals/batch.md.
+// of a batch; see docs/internals/data.md.
 //
 // The kernel hears of none of it, so this package takes no kernel references and gives no timeouts. It
 // handles only the plain case, and declines whatever the kernel might decide otherwise.

@@ -1,4 +1,4 @@
-// Package batch serves the open batch files of a mount; see docs/internals/batch.md.
+// Package batch serves the open batch files of a mount; see docs/internals/data.md.
 //
 //	ioctl ── caller.go ──▶ Queue.Submit ──▶ up to 128 workers ──▶ results, in order ──▶ Queue.Read
 //

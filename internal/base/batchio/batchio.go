@@ -1,5 +1,5 @@
 // Package batchio defines the interface for batch reads between a program and a mount, as
-// docs/reference/batch.md describes it. It also has a reader for Go programs.
+// docs/reference/interfaces.md describes it. It also has a reader for Go programs.
 package batchio
 
 import (

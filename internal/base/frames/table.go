@@ -1,5 +1,5 @@
 // Package frames compresses an object in frames that can be expanded one by one
-// (docs/internals/compression.md).
+// (docs/internals/erasure.md).
 //
 //	plain   |  frame 0  |  frame 1  |  frame 2  | 3 |
 //	packed  |zstd|   raw     |zstd|3|                   and a Table

@@ -11,7 +11,7 @@ type Slow struct {
 	What  string    `json:"what"`  // the operation and its object
 	For   string    `json:"for"`   // who asked for it
 	Ms    float64   `json:"ms"`    // from its arrival to its answer
-	Stage string    `json:"stage"` // where most of that went; docs/reference/diagnostics.md lists them
+	Stage string    `json:"stage"` // where most of that went; docs/reference/interfaces.md lists them
 	Owner string    `json:"owner"` // whom it waited for there
 }
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Docs is the table of docs/reference/lockcert.md.
+// Docs is the table of docs/guides/conformance.md.
 func Docs() string {
 	var b strings.Builder
 	b.WriteString("| `--wrong` | in | what goes wrong | found by | on one mount too |\n|---|---|---|---|---|\n")

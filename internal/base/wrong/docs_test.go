@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the table into docs/reference/lockcert.md")
+var rewrite = flag.Bool("rewrite", false, "write the table into docs/guides/conformance.md")
 
 // The page shows the table that the tests try.
 func TestDocsShowTheTable(t *testing.T) {
-	const page, from, to = "../../../docs/reference/lockcert.md", "<!-- internal/base/wrong: the table -->\n", "<!-- end -->\n"
+	const page, from, to = "../../../docs/guides/conformance.md", "<!-- internal/base/wrong: the table -->\n", "<!-- end -->\n"
 	b, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

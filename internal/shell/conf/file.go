@@ -218,7 +218,7 @@ func Docs() string {
 		"`" + SystemFile + "`, else `" + ServerDir + "/capstan.conf`.\nProcesses read it at startup. Many settings are also flags\n" +
 		"(`osd_size` is `--osd-size`), which override the file. `capstan config` checks and prints the file.\n\n" +
 		"The column *cluster* marks the settings that `capstan config set` can\n" +
-		"[change for the whole cluster](../guides/operations.md#change-a-setting), and says when a change takes\n" +
+		"[change for the whole cluster](../guides/maintenance.md#change-a-setting), and says when a change takes\n" +
 		"effect. These can also come from the environment (`log_level` is `$CAPSTAN_LOG_LEVEL`). A flag\n" +
 		"overrides the environment, that overrides the file, and the file overrides the cluster's value.\n\n" +
 		"Write durations as `\"500ms\"`, `\"2m\"`, `\"7d\"` or `\"1w\"`, and sizes as `4096`, `\"64MiB\"` or\n" +

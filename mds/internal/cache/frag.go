@@ -13,7 +13,7 @@ import (
 )
 
 // A fragment is a hidden directory whose name, such as "/20000", gives the top 20 bits of the first
-// cookie that it holds (docs/internals/frags.md).
+// cookie that it holds (docs/internals/ranks.md).
 const (
 	FragCookie uint64 = 1 << 62 // set in the cookies of fragments, which so follow all names
 	FragShift         = 42

@@ -1,4 +1,4 @@
-// Package deadlock finds cycles of fcntl lock waits that span ranks (docs/reference/filelocks.md).
+// Package deadlock finds cycles of fcntl lock waits that span ranks (docs/reference/guarantees.md).
 // Package filelock refuses a cycle within one rank at once.
 //
 // A rank with waiters asks the others, which keep no state, whom the awaited owners wait for, until

@@ -1,6 +1,6 @@
 // Package delegate lets a client that alone uses a directory change it without waiting for the rank.
 // It grants delegations with inode numbers, and applies the asynchronous requests made under them.
-// docs/internals/delegation.md has the rules D1 to D4.
+// docs/internals/caps.md has the rules D1 to D4.
 package delegate
 
 import (

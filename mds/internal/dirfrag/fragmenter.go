@@ -1,5 +1,5 @@
 // Package dirfrag splits large directories into fragments by hash, merges them again, and finds
-// entries in them (docs/internals/frags.md).
+// entries in them (docs/internals/ranks.md).
 //
 //	/big         its header counts the entries of all local fragments
 //	  "/00000"   a fragment: the cookies from 00000 (20 bits) up to the next fragment's

@@ -1,5 +1,5 @@
 // Package distribute spreads the fragments of a directory over ranks, and returns imported fragments
-// that nobody uses (docs/internals/frags.md). The directory works wherever its fragments are, so
+// that nobody uses (docs/internals/ranks.md). The directory works wherever its fragments are, so
 // nothing is journaled or undone: a failure or a crash just leaves them in place.
 package distribute
 

@@ -13,7 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// ReadDelegations tracks the directories on which Fc is issued; see docs/internals/diskcache.md.
+// ReadDelegations tracks the directories on which Fc is issued; see docs/internals/data.md.
 type ReadDelegations struct {
 	delegated
 	files   map[*cache.Inode][]*cache.Inode // by directory: their locks wait for its recall

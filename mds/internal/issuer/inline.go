@@ -13,7 +13,7 @@ import (
 
 // A small file's data may be in its inode. It gets there with its creator's first flush, and never
 // changes there: before anybody may write, the rank moves it to the file's first object.
-// docs/internals/inline.md has the rules I1 to I4.
+// docs/internals/data.md has the rules I1 to I4.
 
 // maxMoves limits the object writes in flight for that. Further files wait in order.
 const maxMoves = 64

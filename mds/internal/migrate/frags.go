@@ -14,7 +14,7 @@ import (
 )
 
 // To its importer a fragment is an ordinary directory, whose number clients use in place of the
-// real one (docs/internals/frags.md). It may be split there, but fragments do not nest. So before it
+// real one (docs/internals/ranks.md). It may be split there, but fragments do not nest. So before it
 // returns, a small one is merged. A large one detaches its fragments, the last first so that the rest
 // keeps one range, and each returns on its own:
 //

@@ -1,5 +1,5 @@
 // Package placement implements export pins and ephemeral pins. It migrates the directories that are
-// at the wrong rank, one at a time (docs/internals/balancer.md).
+// at the wrong rank, one at a time (docs/internals/ranks.md).
 package placement
 
 import (

@@ -1,4 +1,4 @@
-// Package rebalance connects mds/balancer to the ranks (docs/internals/balancer.md). Each rank
+// Package rebalance connects mds/balancer to the ranks. Each rank
 // reports its load to the leader, which plans and asks the ranks to move their directories. Nothing
 // moves without a recent report from every rank.
 package rebalance

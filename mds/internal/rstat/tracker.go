@@ -1,4 +1,4 @@
-// Package rstat maintains recursive statistics (docs/internals/rstats.md).
+// Package rstat maintains recursive statistics (docs/internals/quotas.md).
 //
 // A directory's header holds the sum over its dentries, and changes in the same journal entry as
 // they do. Its parent counts a copy in the directory's inode, and only this copy lags (in CephFS,

@@ -21,7 +21,7 @@ const Version = 1
 type Event struct {
 	Seq   uint64 `json:"seq"`
 	Us    int64  `json:"us"`   // µs on the rank's clock; only differences mean anything
-	Kind  string `json:"kind"` // see docs/reference/diagnostics.md
+	Kind  string `json:"kind"` // see docs/reference/interfaces.md
 	Ino   string `json:"ino"`
 	Name  string `json:"name,omitempty"` // dentry locks, parked requests
 	Lock  string `json:"lock,omitempty"`

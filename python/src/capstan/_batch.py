@@ -1,4 +1,4 @@
-"""The batch file of a Capstan mount. docs/reference/batch.md describes the interface."""
+"""The batch file of a Capstan mount. docs/reference/interfaces.md describes the interface."""
 
 from __future__ import annotations
 

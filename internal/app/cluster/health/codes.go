@@ -109,7 +109,7 @@ func WriteDocs(w io.Writer) error {
 		"Up to 500 each of adopted volumes, S3 buckets and uploads are checked too, unless there is an error\n" +
 		"or clients are waiting. The leading monitor checks those every five minutes.\n" +
 		"`damaged` lists the first objects without a good replica as `{pg, object, path, note}`;\n" +
-		"[`capstan damage ls`](damage.md) lists all damage. The metric `capstan_mon_health` counts each code.\n" +
+		"[`capstan damage ls`](../guides/repair.md#list-the-damage) lists all damage. The metric `capstan_mon_health` counts each code.\n" +
 		"Codes keep their meaning; releases may add new ones.\n\n" +
 		"| code | severity | meaning | action |\n" +
 		"|---|---|---|---|\n")

@@ -80,7 +80,7 @@ func warnNewLocks(log zerolog.Logger, now []LocalLock, warned map[LocalLock]bool
 	for _, l := range now {
 		next[l] = true
 		if !warned[l] {
-			log.Warn().Str("kind", l.Kind).Int("pid", l.PID).Uint64("ino", l.Ino).Msg("this lock holds on this host only: the kernel does not ask a FUSE file system for leases, nor for flock on a directory (docs/reference/filelocks.md)")
+			log.Warn().Str("kind", l.Kind).Int("pid", l.PID).Uint64("ino", l.Ino).Msg("this lock holds on this host only: the kernel does not ask a FUSE file system for leases, nor for flock on a directory (docs/reference/guarantees.md)")
 		}
 	}
 	return next
