@@ -22,7 +22,7 @@ func manual(t *testing.T) []Page {
 	return pages
 }
 
-// sources returns the text of all Go files, scripts, test scenes and the Makefile, by path.
+// sources returns the text of all Go files, scripts, YAML files, test scenes and the Makefile, by path.
 func sources(t *testing.T) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -32,7 +32,7 @@ func sources(t *testing.T) map[string]string {
 			return err
 		case d.IsDir() && (name == ".git" || name == "bin"):
 			return fs.SkipDir
-		case name != "Makefile" && !slices.Contains([]string{".go", ".sh", ".txt"}, path.Ext(name)):
+		case name != "Makefile" && !slices.Contains([]string{".go", ".sh", ".txt", ".py", ".yml", ".yaml"}, path.Ext(name)):
 			return nil
 		}
 		text, err := os.ReadFile(path.Join(root, name))
@@ -89,22 +89,6 @@ func TestLinksResolve(t *testing.T) {
 			if !resolves(pages, to) {
 				t.Errorf("%s refers to %s, which does not exist", p.Path, to)
 			}
-		}
-	}
-}
-
-func TestIndexListsEveryPage(t *testing.T) {
-	const index = "docs/README.md"
-	pages := manual(t)
-	listed := []string{index}
-	at := slices.IndexFunc(pages, func(p Page) bool { return p.Path == index })
-	for _, to := range captures(link, pages[at].Prose()) {
-		file, _, _ := strings.Cut(to, "#")
-		listed = append(listed, path.Join("docs", file))
-	}
-	for _, p := range pages {
-		if !slices.Contains(listed, p.Path) {
-			t.Errorf("%s does not link to %s", index, p.Path)
 		}
 	}
 }

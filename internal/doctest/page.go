@@ -38,7 +38,7 @@ func parseHiddenStep(number int, comment string) Line {
 // Pages reads the manual of the repository at root.
 func Pages(root string) ([]Page, error) {
 	repo := os.DirFS(root)
-	paths := []string{"README.md", "CONTRIBUTING.md"}
+	paths := []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md"}
 	err := fs.WalkDir(repo, "docs", func(path string, _ fs.DirEntry, err error) error {
 		if strings.HasSuffix(path, ".md") {
 			paths = append(paths, path)
