@@ -20,7 +20,17 @@ type PoolCode struct {
 }
 
 func (c *PoolCode) String() string {
-	s := fmt.Sprintf("set erasure coding of pool %q to %s", c.Name, c.Coding.Profile())
+	switch {
+	case c.Coding == c.Was:
+		return fmt.Sprintf("leave pool %q as it is", c.Name)
+	case c.Coding.Compression != c.Was.Compression:
+		return fmt.Sprintf("set compression of pool %q to %v", c.Name, c.Coding.Compression)
+	}
+	profile := c.Coding.Profile()
+	if c.Coding.Copies() { // the profile of compressed copies is no erasure code
+		profile = "off"
+	}
+	s := fmt.Sprintf("set erasure coding of pool %q to %s", c.Name, profile)
 	if c.Coding.Class != "" {
 		s += fmt.Sprintf(" on class %q", c.Coding.Class)
 	}

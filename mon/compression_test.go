@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -92,5 +93,30 @@ func TestCompressionBarsOlderOSDs(t *testing.T) {
 	boot.Level = wire.Level4
 	if _, err := g.s.Apply(boot); err != nil {
 		t.Errorf("a current OSD: %v", err)
+	}
+}
+
+// The profile 1+M is how a pool stores compressed copies. An administrator never asks for it.
+func TestPoolSetAnswersWithWhatWasAsked(t *testing.T) {
+	g := compressionStage(t, 6)
+	for _, c := range []struct{ command, want string }{
+		{"compress off", `leave pool "data" as it is`},
+		{"compress on", `set compression of pool "data" to on`},
+		{"compress on", `leave pool "data" as it is`},
+		{"ec 4+2", `set erasure coding of pool "data" to 4+2, with compression on`},
+		{"ec off", `set erasure coding of pool "data" to off, with compression on`},
+		{"compress off", `set compression of pool "data" to off`},
+	} {
+		g.wantAnswer("pool set data "+c.command, "")
+		reply, ok := g.sent[0].Msg.(*wire.MonCommandReply)
+		if !ok {
+			t.Fatalf("%s: got %T", c.command, g.sent[0].Msg)
+		}
+		var answer struct {
+			Done string `json:"done"`
+		}
+		if err := json.Unmarshal(reply.JSON, &answer); err != nil || answer.Done != c.want {
+			t.Errorf("%s: got %q (%v), want %q", c.command, answer.Done, err, c.want)
+		}
 	}
 }
