@@ -152,3 +152,15 @@ func commandRow(verb *cobra.Command) string {
 	use := strings.NewReplacer("capstan ", "", " [flags]", "", "|", `\|`).Replace(verb.UseLine())
 	return fmt.Sprintf("| `%s` | %s | %s |\n", use, verb.Short, strings.Join(flags, " "))
 }
+
+func TestRelatedVerbsShareAGroup(t *testing.T) {
+	groups := map[string]string{}
+	for _, verb := range root().Commands() {
+		groups[verb.Name()] = verb.GroupID
+	}
+	for verb, relative := range map[string]string{"volume": "quota", "rate": "quota", "csi": "mds"} {
+		if groups[verb] != groups[relative] {
+			t.Errorf("%s is in the group %q, but %s in %q", verb, groups[verb], relative, groups[relative])
+		}
+	}
+}
