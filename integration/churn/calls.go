@@ -64,6 +64,11 @@ func (t *turn) calls(steps ...differ.Step) error {
 		return t.withFile(steps[0].Path, unix.O_WRONLY|unix.O_TRUNC)
 	case end == inDoubt, t.mount == t.harm.Victim && (end == failed || !synced):
 		return t.resolveDoubt(before, names)
+	case end == failed && last.Op == "fallocate":
+		if err := t.adoptZeros(steps[0].Path, last); err != nil {
+			return err
+		}
+		fallthrough
 	case end == failed:
 		return t.checkUnchanged(last, nearQuota.when(mayExceedQuota(before, names, last.Off+last.Len)))
 	}

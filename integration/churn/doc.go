@@ -54,7 +54,8 @@
 //
 //   - A call returns what it returns on the model. It may instead fail with ENOSPC while space is
 //     short, with EDQUOT near a quota, and with EXDEV between quotas.
-//   - A failed call changes nothing that anybody can read, on its own mount or another.
+//   - A failed call changes nothing that anybody can read, on its own mount or another. Only a punch
+//     may have zeroed a part of its range.
 //   - Calls on the victim of a fault may fail or be lost. So may the data of a failed fsync. Then
 //     only the files that they named may differ.
 //   - Nobody changes more than what they named and may change. Nothing that a user does makes

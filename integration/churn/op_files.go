@@ -1,7 +1,9 @@
 package churn
 
 import (
+	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -80,6 +82,22 @@ func punch(t *turn) error {
 	const hole = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
 	off, length := t.span()
 	return t.onSomeFile(unix.O_RDWR, differ.Step{Op: "fallocate", FD: fd, Off: off, Len: length, Flags: hole})
+}
+
+// adoptZeros follows a punch that has failed, perhaps half way. The model takes the zeros that the file
+// has within the range of that call, and nothing else.
+func (t *turn) adoptZeros(name string, call differ.Step) error {
+	tree, err := t.readHome(t.mount)
+	if err != nil {
+		return err
+	}
+	got, want := tree[name].Data.Bytes(), t.home.tree[name].Data.Bytes()
+	for i := call.Off; i < min(call.Off+call.Len, int64(len(got)), int64(len(want))); i++ {
+		if got[i] == 0 {
+			want[i] = 0
+		}
+	}
+	return errors.Join(overwrite(filepath.Join(t.home.model, name), want), t.home.reload())
 }
 
 func mkdir(t *turn) error {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	ct "github.com/capstan-fs/capstan/client/internal/clienttest"
@@ -128,6 +129,22 @@ func TestPunchedHoleIsFoundCountedAndCopied(t *testing.T) {
 		w.Write(to, "x", 0).Ends(nil)
 		holeAndData(w, to)
 		w.Noted("hole 3, data 35, 8 in use", "hole 4, data 36, 9 in use")
+	})
+}
+
+// Some objects may have changed, and backups find such a file only by its times.
+func TestAFailedPunchChangesTheTimes(t *testing.T) {
+	run(t, ct.Sole, func(w *ct.World, h *inode.Handle) {
+		w.Write(h, strings.Repeat("x", 40*block), 0).Ends(nil)
+		w.Go(h.Inode, func(o *op.Op) error { return w.Data.Settle(o, h.Inode) }).Ends(nil)
+		before := h.Inode.Attr
+		time.Sleep(time.Millisecond)
+		w.Objects.Errno = syscall.ENOSPC
+		w.Go(h.Inode, func(o *op.Op) error {
+			return w.Files.Fallocate(o, h, extent.Between(3*block, 45*block), true, true)
+		}).Ends(syscall.ENOSPC)
+		ct.Equal(w, "modified", before.Mtime.Before(h.Inode.Attr.Mtime), true)
+		ct.Equal(w, "size", h.Inode.Attr.Size, before.Size)
 	})
 }
 

@@ -213,7 +213,7 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 	defer in.EndWrite()
 	in.Use.NoteWrite(f.Env.Now())
 	var hole extent.Range
-	version := in.Blocks.Version()
+	version, life := in.Blocks.Version(), f.Sessions.Life
 	if end := min(r.End, max(size, in.Attr.Size)); zeroes && r.Off < end {
 		hole = extent.Between(r.Off, end)
 		err = f.punch(o, in, hole)
@@ -225,8 +225,8 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 	} else {
 		in.Blocks.Forget()
 	}
-	if err == nil {
-		if !grows {
+	if err == nil || life == f.Sessions.Life { // a punch that has failed may have changed some objects
+		if !grows || err != nil {
 			r.End = in.Attr.Size
 		}
 		in.MarkSparse()
