@@ -2,6 +2,7 @@ package osd
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -52,4 +53,38 @@ func TestTheLossOfAnUnlistedLayerCanBeAccepted(t *testing.T) {
 		t.Errorf("errno %d, and the layer has damage %v", r.Msg.Errno, p.damageOf(layer))
 	}
 	w.all("o", "hello")
+}
+
+func TestAnAcceptedObjectIsNoLongerUnfound(t *testing.T) {
+	for name, before := range map[string]func(*trio, *pg){
+		"during another search": func(w *trio, p *pg) {
+			for !p.repairs.Repairing("o") {
+				w.run(1)
+			}
+			w.run(1)
+		},
+		"after its bad block was overwritten": func(w *trio, _ *pg) { w.write("o", 0, strings.Repeat("y", 4096)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newTrio(t)
+			w.put("o", strings.Repeat("x", 8192))
+			for _, store := range w.stores {
+				store.DamageAt(testPG, "o", 0, 1)
+			}
+			if _, errno := w.get("o"); errno != object.EIO {
+				t.Fatalf("the read has errno %d", errno)
+			}
+			p := w.osds[0].pgs[testPG]
+			before(w, p)
+			if r := w.op("o", wire.ObjOp{Kind: wire.ObjAcceptLoss}); r.Msg.Errno != 0 {
+				t.Fatalf("errno %d", r.Msg.Errno)
+			}
+			for tick := range 200 {
+				if p.repairs.Unfound("o") {
+					t.Fatalf("it is unfound after %d ticks", tick)
+				}
+				w.run(1)
+			}
+		})
+	}
 }

@@ -183,8 +183,10 @@ func (r *Repairer) GiveUp(name string) {
 	r.unfound[name] = r.env.Now
 }
 
-// Replaced forgets the damage of an object that was removed or written whole.
+// Replaced forgets the damage of an object that was removed or written whole. A search that is still
+// running ends too, or its failure would mark the new content as unfound.
 func (r *Repairer) Replaced(name string) {
+	delete(r.repairs, name)
 	delete(r.unfound, name)
 	delete(r.postponed, name)
 	delete(r.undecided, name)
@@ -316,7 +318,6 @@ func (r *Repairer) askNext(name string, a *attempt) {
 func (r *Repairer) succeed(name string) {
 	r.env.Stats.Healed++
 	r.repaired++
-	delete(r.repairs, name)
 	r.Replaced(name)
 }
 
