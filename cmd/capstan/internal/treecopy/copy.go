@@ -210,6 +210,7 @@ func matchesAny(patterns []string, xattr string) bool {
 type copier struct {
 	*run
 	hardLinks hardLinks
+	kept      keptFiles
 	newNames  newNames
 	limits    limits
 	pair      snapdiff.Pair // of an update
@@ -245,7 +246,7 @@ func (c *copier) copyTree() (err error) {
 	c.endMoves(err != nil || c.ctx.Err() != nil)
 	// Also after a cancellation, since the walk may have lifted some.
 	err = errors.Join(err, c.setLimits())
-	return errors.Join(c.ctx.Err(), err, c.hardLinks.firsts.close())
+	return errors.Join(c.ctx.Err(), err, c.hardLinks.firsts.close(), c.kept.sources.close())
 }
 
 // walkOnce visits everything if only is nil.

@@ -10,7 +10,10 @@ import (
 )
 
 // planner is the walk of a dry run.
-type planner struct{ verifier }
+type planner struct {
+	verifier
+	kept keptFiles
+}
 
 func (p *planner) planTree() error {
 	root, err := p.openTop()
@@ -22,7 +25,7 @@ func (p *planner) planTree() error {
 		p.check(root, "", p.planDir(root))
 	}
 	walk(p.run, p, root)
-	return errors.Join(p.ctx.Err(), p.hardLinks.firsts.close())
+	return errors.Join(p.ctx.Err(), p.hardLinks.firsts.close(), p.kept.sources.close())
 }
 
 func (p *planner) would(kind snapdiff.Kind, d *dir, name string, isDir bool) {
@@ -122,10 +125,14 @@ func (p *planner) planFile(d *dir, name string, src, old *node) error {
 	}
 	first := func() (*inodeID, error) {
 		content, attributes, err := p.compareShallowly(d, src, old)
+		keeps := err == nil && content == "" && (attributes == "" || old.Nlink == 1)
+		if keeps {
+			keeps, err = p.kept.claim(old, src)
+		}
 		switch {
 		case err != nil:
 			return nil, err
-		case content == "" && (attributes == "" || old.Nlink == 1):
+		case keeps:
 			p.unchanged.Add(1)
 			if attributes != "" {
 				p.would(kind, d, name, false)

@@ -176,6 +176,9 @@ func (f *file) keep(want attributes, layout string) (kept bool, _ error) {
 			return false, err
 		}
 	}
+	if free, err := f.kept.claim(f.old, f.src); !free || err != nil {
+		return false, err
+	}
 	if changes {
 		if err := f.deferFlags(f.dir, f.name, f.old, want.flags, flags); err != nil {
 			return false, err

@@ -241,3 +241,16 @@ func TestAFullPathSetFoldsOnlyTheCrowdedDirectory(t *testing.T) {
 		t.Errorf("got %.80q", text)
 	}
 }
+
+func TestNamesThatBecomeSeparateFilesAreSeparatedInTheCopy(t *testing.T) {
+	src, dst := trees(t)
+	must(t, os.WriteFile(src+"/a", []byte("data"), 0o644), os.Link(src+"/a", src+"/b"))
+	mustCopy(t, src, dst)
+	// Each name keeps its content, its times and its number of links.
+	rewrite(t, src+"/b", func() error { return errors.Join(os.Remove(src+"/b"), os.WriteFile(src+"/b", []byte("data"), 0o644)) })
+	must(t, os.Link(src+"/a", src+"/../a"), os.Link(src+"/b", src+"/../b"))
+	mustCopy(t, src, dst)
+	if lstat(t, dst+"/a").Ino == lstat(t, dst+"/b").Ino {
+		t.Error("they are still one file")
+	}
+}
