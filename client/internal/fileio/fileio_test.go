@@ -148,6 +148,16 @@ func TestAFailedPunchChangesTheTimes(t *testing.T) {
 	})
 }
 
+func TestAFailedUnbufferedWriteChangesTheTimes(t *testing.T) {
+	run(t, ct.Sole&^caps.FileBuffer, func(w *ct.World, h *inode.Handle) {
+		before := h.Inode.Attr
+		w.Objects.Errno = syscall.ENOSPC
+		w.Write(h, strings.Repeat("x", 40*block), 0).Ends(syscall.ENOSPC)
+		ct.Equal(w, "modified", before.Mtime.Before(h.Inode.Attr.Mtime), true)
+		ct.Equal(w, "size", h.Inode.Attr.Size, before.Size)
+	})
+}
+
 // Otherwise the writer would stand still at the end of each range, behind its own data.
 func TestAStreamAsksForItsRangeAhead(t *testing.T) {
 	run(t, ct.Sole, func(w *ct.World, h *inode.Handle) {

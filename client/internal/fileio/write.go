@@ -144,6 +144,8 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 	if err = f.Data.WriteThrough(o, in, data, r.Off, room); err == nil {
 		in.Wrote(r)
 		o.Reach(mountstate.Written)
+	} else if _, _, inFirst := in.Layout.Locate(r.Off); inFirst < r.Len() && life == f.Sessions.Life {
+		in.Wrote(extent.Range{}) // the times, since some of its objects may have changed
 	}
 	in.Use.NoteWrite(f.Env.Now())
 	in.EndWrite()
