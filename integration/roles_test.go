@@ -39,6 +39,8 @@ var messageRoles = []struct {
 	{"mon", wire.RoleAdmin, "MonHello"},
 	{"osd", wire.RoleAdmin, "PGScrub PGList PGLook"},
 	{"mon", wire.RoleDaemon, "OSDBoot OSDStopping OSDStats OSDFailure PGCAS BlocklistAdd MDSBeacon InoRange MonJoin DaemonEnded OSDNote"},
+	{"mon", wire.RoleDaemon, "ProbeReport"},
+	{"osd mds", wire.RoleDaemon, "Probe"},
 	{"osd", wire.RoleDaemon, `Repl ReplAck ReplNack Recon ReconState ReconFix LearnReq LearnStart CopyNext CopyRange
 		CopyGet CopyObj ScrubReq ScrubMap ObjFetch ObjFetched ObjMend ObjBad LeaseReq LeaseGrant LeaseReleased
 		ReadLeaseReq ReadLease OSDPing OSDPong OSDRoute ShardPut ShardGet ShardReply ShardQuery ShardDelete`},
@@ -49,7 +51,7 @@ var messageRoles = []struct {
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
 		PGLooked SpaceGrant SessionOpened SessionResumed SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
-		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall UsageAsk RateGrant`},
+		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall UsageAsk RateGrant ProbePlan`},
 }
 
 func roleMaySend(t *testing.T, role wire.Role, daemon string, typ wire.Type) bool {

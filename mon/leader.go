@@ -341,7 +341,9 @@ func (l *Leader) cas(ev Message, m *wire.PGCAS) {
 		l.send(ev.From, ev.Tid, reply(l.state, refuse(EAGAIN, "pg %v: the monitor has just started, nobody is dropped yet (M5)", m.PG)))
 		return
 	}
-	l.propose(&PGCAS{PGCAS: *m}, request{to: ev.From, tid: ev.Tid, reply: reply})
+	change := &PGCAS{PGCAS: *m}
+	change.Silent = false // older monitors could not read it
+	l.propose(change, request{to: ev.From, tid: ev.Tid, reply: reply})
 }
 
 // isCold: rule M5's first half. It is over early when every OSD that is in was heard of

@@ -131,17 +131,37 @@ func (l *link) socket() *net.TCPConn {
 	return socket
 }
 
-func stalled(socket *net.TCPConn) bool {
+// Segments counts the TCP segments with data that the present stream has sent, and those of them that
+// the network has lost. Both wrap around. ok is false if there is no open TCP stream.
+func (c *Conn) Segments() (sent, lost uint32, ok bool) {
+	info := tcpInfo(c.currentLink().socket())
+	if info == nil {
+		return 0, 0, false
+	}
+	// A segment that has arrived twice was only late, so lost may also fall.
+	return info.Data_segs_out, info.Total_retrans - info.Dsack_dups, true
+}
+
+// tcpInfo returns nil if there is no socket or it is closed, which its reader reports.
+func tcpInfo(socket *net.TCPConn) (info *unix.TCPInfo) {
 	if socket == nil {
-		return false
+		return nil
 	}
-	var info *unix.TCPInfo
 	rc, err := socket.SyscallConn()
-	if err == nil {
-		err = rc.Control(func(fd uintptr) { info, _ = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+	if err != nil {
+		return nil
 	}
-	if err != nil || info == nil {
-		return false // the socket is closed, which its reader reports
+	get := func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }
+	if rc.Control(get) != nil || err != nil {
+		return nil
+	}
+	return info
+}
+
+func stalled(socket *net.TCPConn) bool {
+	info := tcpInfo(socket)
+	if info == nil {
+		return false
 	}
 	// Both counts are of timeouts in a row. Probes go up when the stream is idle, or this host cannot send
 	// at all. Where only large packets are lost, acknowledgements still arrive.

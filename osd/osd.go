@@ -239,6 +239,7 @@ type Proposal struct {
 	Primary  wire.OSDID
 	Learners []clustermap.Member
 	Reason   string
+	Silent   bool // see wire.PGCAS
 }
 
 // Effects is what the shell must do; valid until the next Step.

@@ -3,7 +3,6 @@ package osd
 import (
 	"fmt"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/coder"
@@ -148,9 +147,9 @@ func (p *pg) flush() {
 	}
 }
 
-func (p *pg) propose(inSync, learners []clustermap.Member, reason string) {
+func (p *pg) propose(x acting.Proposal) {
 	p.o.eff.Proposals = append(p.o.eff.Proposals, Proposal{PG: p.id, Expected: p.set.Interval,
-		InSync: inSync, Primary: p.o.cfg.ID, Learners: learners, Reason: reason})
+		InSync: x.InSync, Primary: p.o.cfg.ID, Learners: x.Learners, Reason: x.Reason, Silent: x.Silent})
 }
 
 // submit hands the log's transaction number seq to the store.

@@ -121,7 +121,7 @@ type OSDBoot struct {
 }
 
 // OSDBooted answers OSDBoot. Errno: EEXIST this uuid is known under another id; EINVAL;
-// EAGAIN it went up and down too often and is to ask again after WaitMs.
+// EAGAIN it is kept down and is to ask again after WaitMs.
 type OSDBooted struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Errno    uint32
@@ -201,6 +201,9 @@ type PGCAS struct {
 	DropMembers  []Member
 	MovePrimary  bool
 	Reason       string
+
+	// Silent says that DropMembers are to go only because they do not answer. It is not stored.
+	Silent bool `wire:"optional,5"`
 }
 
 // PGCASReply answers it. Errno 0: done, in Epoch. ESTALE: Interval is not the present one
@@ -331,6 +334,8 @@ type MonStanding struct {
 	Made     bool     // it knows of a cluster that has been made
 	Index    uint64   // of its newest log entry
 	Members  []string // identities of that quorum
+
+	DiskWaitMs uint32 `wire:"optional,5"` // how long its disk takes for a write at present
 }
 
 // MonJoin asks the leader to take a monitor that has lost its store into the quorum again,

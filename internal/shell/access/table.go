@@ -18,7 +18,8 @@ var table = []struct {
 	{wire.KindMon, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TMonHello}},
 	{wire.KindMon, wire.RoleDaemon, []wire.Type{
 		wire.TOSDBoot, wire.TOSDStopping, wire.TOSDStats, wire.TOSDFailure, wire.TPGCAS,
-		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin, wire.TDaemonEnded, wire.TOSDNote}},
+		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin, wire.TDaemonEnded, wire.TOSDNote,
+		wire.TProbeReport}},
 
 	{wire.KindOSD, wire.RoleClient, []wire.Type{wire.TOSDOp, wire.TSpaceRequest, wire.TOSDGoodbye}},
 	{wire.KindOSD, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TPGScrub, wire.TPGList, wire.TPGLook}},
@@ -27,7 +28,7 @@ var table = []struct {
 		wire.TLearnReq, wire.TLearnStart, wire.TCopyNext, wire.TCopyRange, wire.TCopyGet, wire.TCopyObj,
 		wire.TScrubReq, wire.TScrubMap, wire.TObjFetch, wire.TObjFetched, wire.TObjMend, wire.TObjBad,
 		wire.TLeaseReq, wire.TLeaseGrant, wire.TLeaseReleased, wire.TReadLeaseReq, wire.TReadLease,
-		wire.TOSDPing, wire.TOSDPong, wire.TOSDRoute,
+		wire.TOSDPing, wire.TOSDPong, wire.TOSDRoute, wire.TProbe,
 		wire.TShardPut, wire.TShardGet, wire.TShardReply, wire.TShardQuery, wire.TShardDelete}},
 
 	{wire.KindMDS, wire.RoleClient, []wire.Type{
@@ -37,7 +38,7 @@ var table = []struct {
 		wire.TAwaitingSafe, wire.TUsageReport}},
 	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
 	{wire.KindMDS, wire.RoleDaemon, []wire.Type{
-		wire.TQuotaNotice, wire.TCountOwners,
+		wire.TQuotaNotice, wire.TCountOwners, wire.TProbe,
 		wire.TPeerHello, wire.TExport, wire.TImported, wire.TExportEnd, wire.TExportAsk, wire.TImportEnded,
 		wire.TGiveBack, wire.TKept, wire.THandOn, wire.TSums, wire.TSumsTaken, wire.TSumsAsk, wire.TSumsSaid,
 		wire.TRankLoad, wire.TMoveDir, wire.TMoveEnded, wire.TSpreadDir, wire.TLocksAsk, wire.TLocksSaid,
@@ -65,6 +66,7 @@ var monQueries = map[string]wire.Role{
 	"mon dump":     wire.RoleClient,
 	"df":           wire.RoleClient,
 	"osd df":       wire.RoleClient,
+	"suspects":     wire.RoleClient,
 	"pg dump":      wire.RoleClient,
 	"osd tree":     wire.RoleAdmin,
 	"osd dump":     wire.RoleAdmin,

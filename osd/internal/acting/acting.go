@@ -60,12 +60,12 @@ type Set struct {
 	PendingAt int64
 
 	env        *env.Env
-	send       func(inSync, learners []clustermap.Member, reason string)
+	send       func(Proposal)
 	proposedAt int64
 }
 
 // New returns the set of a PG that has no interval yet. Send passes a proposal to the monitors.
-func New(e *env.Env, pg wire.PGID, send func(inSync, learners []clustermap.Member, reason string)) *Set {
+func New(e *env.Env, pg wire.PGID, send func(Proposal)) *Set {
 	return &Set{PG: pg, env: e, send: send}
 }
 
@@ -137,19 +137,41 @@ const ProposalGapNs = 1e9
 // SinceProposal is the time since the last proposal, or since the interval began.
 func (s *Set) SinceProposal() int64 { return s.env.Now - s.proposedAt }
 
+// Proposal is a new configuration that the primary asks for.
+type Proposal struct {
+	InSync, Learners []clustermap.Member
+	Reason           string
+	Silent           bool // a peer is to leave only because it does not answer
+}
+
 // Propose asks the monitors for a new configuration (M1).
 func (s *Set) Propose(inSync, learners []clustermap.Member, format string, args ...any) {
+	s.propose(Proposal{InSync: inSync, Learners: learners, Reason: fmt.Sprintf(format, args...)})
+}
+
+func (s *Set) propose(p Proposal) {
 	s.proposedAt = s.env.Now
-	s.send(inSync, learners, fmt.Sprintf(format, args...))
+	s.send(p)
 }
 
 // ProposeDrop proposes to go on without a peer.
 func (s *Set) ProposeDrop(q *Peer, format string, args ...any) {
+	s.propose(s.drop(q, fmt.Sprintf(format, args...)))
+}
+
+// ProposeDropSilent is ProposeDrop for a peer that does not answer. The fault may be this OSD's own,
+// so the monitors may refuse it until they know.
+func (s *Set) ProposeDropSilent(q *Peer, format string, args ...any) {
+	p := s.drop(q, fmt.Sprintf(format, args...))
+	p.Silent = true
+	s.propose(p)
+}
+
+func (s *Set) drop(q *Peer, reason string) Proposal {
 	if q.Learner {
-		s.Propose(s.InSync, without(s.Learners, q.Member), format, args...)
-	} else {
-		s.Propose(without(s.InSync, q.Member), s.Learners, format, args...)
+		return Proposal{InSync: s.InSync, Learners: without(s.Learners, q.Member), Reason: reason}
 	}
+	return Proposal{InSync: without(s.InSync, q.Member), Learners: s.Learners, Reason: reason}
 }
 
 // ProposeAdd proposes a learner as a member.

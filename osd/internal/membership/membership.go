@@ -60,7 +60,7 @@ func (m *Manager) DropIfSilent(q *acting.Peer) {
 	}
 	switch {
 	case !q.Learner:
-		s.ProposeDrop(q, "osd.%d has not acknowledged %v", q.ID, m.log.Last())
+		s.ProposeDropSilent(q, "osd.%d has not acknowledged %v", q.ID, m.log.Last())
 	case q == s.Pending:
 		s.ProposeDrop(q, "osd.%d, about to be added, has not acknowledged %v", q.ID, m.log.Last())
 	case len(m.log.Entries()) > 32*e.LogKeep:
@@ -79,7 +79,7 @@ func (m *Manager) DropUnleased(since int64) {
 		case q.Learner:
 			s.ProposeDrop(q, "osd.%d, about to be added, grants no lease", q.ID)
 		default:
-			s.ProposeDrop(q, "osd.%d grants no lease", q.ID)
+			s.ProposeDropSilent(q, "osd.%d grants no lease", q.ID)
 		}
 	}
 }

@@ -83,7 +83,7 @@ func (p *Primary) Tick() {
 			p.ask(q)
 		}
 		if e.Now-q.ProgressAt > e.ReconNs && p.set.SinceProposal() > acting.ProposalGapNs {
-			p.set.ProposeDrop(q, "osd.%d does not reconcile", q.ID)
+			p.set.ProposeDropSilent(q, "osd.%d does not reconcile", q.ID)
 		}
 	}
 }
