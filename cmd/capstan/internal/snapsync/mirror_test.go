@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -259,6 +260,24 @@ func TestANameThatIsMovedInFromOutsideJoinsItsLinks(t *testing.T) {
 	treetest.Must(t, linkErr, movedErr)
 	if !os.SameFile(link, moved) {
 		t.Error("the target has two files")
+	}
+}
+
+// The round does not visit calm/link, so it must not rely on meeting both names of the target's file.
+func TestANameThatAnIdenticalFileTakesLeavesItsLinks(t *testing.T) {
+	m := newMirror(t, files{"calm/link": "data", "busy/other": ""})
+	outside := newTree(t, files{"dir/name": "data"})
+	then := time.Unix(1e9, 0)
+	treetest.Must(t, os.Link(m.Source+"/calm/link", m.Source+"/busy/name"), os.Link(outside+"/dir/name", outside+"/link"),
+		os.Chtimes(m.Source+"/calm/link", then, then), os.Chtimes(outside+"/link", then, then))
+	mustRound(t, m)
+	treetest.Must(t, os.Rename(m.Source+"/busy", outside+"/gone"), os.Rename(outside+"/dir", m.Source+"/busy"))
+	mustRound(t, m)
+	link, linkErr := os.Stat(m.Target + "/calm/link")
+	name, nameErr := os.Stat(m.Target + "/busy/name")
+	treetest.Must(t, linkErr, nameErr)
+	if os.SameFile(link, name) {
+		t.Error("two files of the source are one in the target")
 	}
 }
 

@@ -160,6 +160,9 @@ func (f *file) copy() (*inodeID, error) {
 
 // keep brings the old file up to date in place, unless it must be replaced.
 func (f *file) keep(want attributes, layout string) (kept bool, _ error) {
+	if foreign, err := f.mayServeAnother(); foreign || err != nil {
+		return false, err
+	}
 	ranges, usable, err := f.compareContent(layout)
 	if !usable || err != nil {
 		return false, err

@@ -30,3 +30,13 @@ func (k *keptFiles) claim(old, src *node) (bool, error) {
 	}
 	return true, k.sources.put(key, keptFor{src.ID()})
 }
+
+// mayServeAnother reports whether the old file may be the copy of another source file, under a name that
+// an update does not visit. No claim would show that.
+func (f *file) mayServeAnother() (bool, error) {
+	if f.Update == nil || f.old.Nlink < 2 || f.follows(f.was, f.src) || f.Update.Doubtful.IsEverything() {
+		return false, nil
+	}
+	first, met, err := f.hardLinks.firsts.get(linkKey(f.src)) // an earlier pass may have made it
+	return !met || first.Copy != f.old.ID(), err
+}
