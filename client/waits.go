@@ -23,6 +23,7 @@ type Waiting struct {
 	On2     string `json:"on_ino"`        // inode that the wait is about
 	Tid     uint64 `json:"tid,omitempty"` // request
 	Bits    string `json:"caps,omitempty"`
+	Path    string `json:"path,omitempty"` // where Ino was last seen, below the mountpoint
 }
 
 // Giving is a revoke that the mount is working off.
@@ -105,6 +106,9 @@ func (c *Client) Waits() Report {
 		}
 		if w.Why.Bits != 0 {
 			x.Bits = w.Why.Bits.String()
+		}
+		if in := c.inodes.Get(w.Ino); in != nil {
+			x.Path = in.Path()
 		}
 		r.Waits = append(r.Waits, x)
 	}

@@ -27,7 +27,17 @@ func (r *Rank) LongWaits() []Wait {
 		parked = append(parked, r.requests.Parked(s)...)
 		answers = append(answers, r.heldAnswers(s, maxLongWaits-len(answers))...)
 	}
-	for _, q := range oldest(parked, r.env.Now, (*request.Request).Began) {
+	// Waits for file locks may last for days, and must not crowd out the others.
+	var forLocks, others []*request.Request
+	for _, q := range parked {
+		if q.Reason == request.WaitFileLock {
+			forLocks = append(forLocks, q)
+		} else {
+			others = append(others, q)
+		}
+	}
+	began := (*request.Request).Began
+	for _, q := range slices.Concat(oldest(others, r.env.Now, began), oldest(forLocks, r.env.Now, began)) {
 		w := r.waitOf(q)
 		if q.IsInternal() {
 			w.Who = r.migrator.Initiator(q)

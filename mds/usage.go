@@ -63,3 +63,17 @@ func (r *Rank) PathOfDir(name string) (DirPath, error) {
 	}
 	return DirPath{path}, nil
 }
+
+// MaxPaths is how many inodes one call of Paths looks up.
+const MaxPaths = 256
+
+// Paths returns the paths of those inodes, named as for DumpCaps, that are cached.
+func (r *Rank) Paths(names []string) map[string]string {
+	paths := map[string]string{}
+	for _, name := range names[:min(len(names), MaxPaths)] {
+		if in, err := r.explain.Find(name); err == nil {
+			paths[name] = usage.Text(r.replicas.Ancestors.Path(in))
+		}
+	}
+	return paths
+}

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/why"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -176,7 +176,7 @@ Without an argument, shows all waits. A decimal number is a PID if that process 
 			if err := w.open(cmd); err != nil {
 				return err
 			}
-			c, err := why.Explain(cmd.Context(), w.admin, what)
+			c, err := why.Explain(cmd.Context(), w.admin, what, inspect.InodeNumber)
 			if err != nil {
 				return err
 			}

@@ -38,8 +38,9 @@ func layerOf(pkg string) layer {
 // those on earlier lines.
 var appOrder = []string{
 	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings extras inowalk",
-	"cluster/encryption snapclone snapdiff tracecheck",
+	"cluster/advice cluster/encryption snapclone snapdiff tracecheck",
 	"cluster/connect cluster/localmount",
+	"cluster/why",
 	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/mount vfs",
 	"capstanfs s3/registry s3/serving volume",
@@ -52,7 +53,7 @@ var appOrder = []string{
 var programOrder = []string{
 	"csi/host quotas top treestat",
 	"inspect maintain node repair",
-	"csi/attach csi/serverpod dev treecopy why",
+	"csi/attach csi/serverpod dev treecopy",
 	"csi dashboard history iobench snapsync",
 }
 

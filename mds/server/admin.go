@@ -78,6 +78,13 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("why", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return d.waits(word(args)) }))
 	reg.Register("long-waits", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return d.withState(r.LongWaits()), nil }))
 	reg.Register("path", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.PathOfDir(word(args)) }))
+	reg.Register("paths", ask(func(r *mds.Rank, args json.RawMessage) (any, error) {
+		var names []string
+		if err := json.Unmarshal(args, &names); err != nil {
+			return nil, fmt.Errorf("the arguments must be inode numbers: %w", err)
+		}
+		return r.Paths(names), nil
+	}))
 	reg.Register("top", (&topService{d: d}).command)
 	reg.Register("trace-on", ask(func(r *mds.Rank, args json.RawMessage) (any, error) {
 		if err := r.TraceOn(word(args)); err != nil {

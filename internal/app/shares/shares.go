@@ -22,6 +22,8 @@ const (
 	patience   = 10 * time.Second
 )
 
+var errNoSession = errors.New("no session")
+
 // Kind is that of a Share.
 type Kind string
 
@@ -55,6 +57,9 @@ func Take(ctx context.Context, e *connect.Env) (*Survey, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("no answer within %v", patience))
 	defer cancel()
 	session, err := vfs.Connect(ctx, e, "health check", "")
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("%w: %w", errNoSession, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -146,10 +151,17 @@ func (s *Survey) AddTo(h *health.Report) {
 
 // Check takes a survey for a report, unless that has shown graver problems.
 func Check(ctx context.Context, e *connect.Env, h *health.Report) {
-	if key := auth.IdentityOf(e.Net); key != nil && key.Role == wire.RoleClient || health.DelaysClients(h.Warnings) {
+	if key := auth.IdentityOf(e.Net); key != nil && key.Role == wire.RoleClient {
+		return
+	}
+	if h.DelaysClients() {
+		h.Add(nil, "volumes and buckets were not checked, because a client might have to wait")
 		return
 	}
 	s, err := Take(ctx, e)
+	if errors.Is(err, errNoSession) {
+		h.Add([]health.Warning{health.NoSession(patience)}, "")
+	}
 	if err != nil {
 		h.Add(nil, "volumes and buckets were not checked: "+err.Error())
 		return

@@ -79,6 +79,9 @@ type Client struct {
 
 	// LongWaits makes AskWaits ask only for the longest waits, which costs a busy rank little.
 	LongWaits bool
+
+	// Silence, if it is set, keeps Ask from waiting twice for the same daemon.
+	Silence *Silence
 }
 
 // Names lists the daemons whose names have the prefix, in order.
@@ -124,10 +127,16 @@ func (c *Client) call(ctx context.Context, name, cmd string, args []string) (jso
 
 // Ask is Call with a short timeout. It decodes the result into the value that into points to.
 func (c *Client) Ask(ctx context.Context, name, cmd string, into any, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	if err := c.Silence.Of(name); err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	v, err := c.Call(ctx, name, cmd, args...)
+	v, err := c.Call(limited, name, cmd, args...)
 	if err != nil {
+		if ctx.Err() == nil && Unanswered(err) {
+			c.Silence.Add(name, err)
+		}
 		return err
 	}
 	return json.Unmarshal(v, into)

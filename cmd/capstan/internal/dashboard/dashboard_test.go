@@ -17,7 +17,7 @@ import (
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/why"
+	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
 )

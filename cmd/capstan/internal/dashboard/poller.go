@@ -11,9 +11,9 @@ import (
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/why"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 )
@@ -184,7 +184,7 @@ func (p *poller) pollSubtrees(ctx context.Context) {
 }
 
 func (p *poller) pollWaits(ctx context.Context) {
-	all, err := why.Explain(ctx, p.admin, "")
+	all, err := why.Explain(ctx, p.admin, "", inspect.InodeNumber)
 	var longest *waits
 	if err == nil {
 		longest = longestWaits(all)

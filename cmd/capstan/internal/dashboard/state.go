@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/why"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
 	"github.com/capstan-fs/capstan/mds"
 )

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/osd"
@@ -32,7 +31,7 @@ func TestCorruptFramesAreReportedForTheirOSD(t *testing.T) {
 		}
 		t.Cleanup(server.Close)
 	}
-	got, _ := daemonHealth(t.Context(), c, func() []localmount.Info { return nil })
+	got := daemonHealth(t.Context(), c, nil).warnings
 	got = slices.DeleteFunc(got, func(w Warning) bool { return w.Code != "FRAMES_CORRUPT" })
 	if len(got) != 1 || !strings.Contains(got[0].What, "osd.1 on node7 has met corrupt compressed data 3 times") {
 		t.Errorf("the warnings are %+v", got)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
@@ -20,8 +20,15 @@ import (
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 )
 
+// findings are what the daemons and local mounts have said.
+type findings struct {
+	warnings  []Warning
+	encrypted *EncryptedPlaces
+	delayed   bool // some operation is older than delayedAfter
+}
+
 // daemonHealth asks daemons and local mounts what the maps do not say.
-func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmount.Info) (_ []Warning, encrypted *EncryptedPlaces) {
+func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Info) (found findings) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := []Warning{}
@@ -52,10 +59,11 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	}
 	var daemons []string
 	if !c.ClientKey {
-		daemons = c.Names("")
+		// A daemon that is known to be silent has a warning already.
+		daemons = slices.DeleteFunc(c.Names(""), func(name string) bool { return c.Silence.Of(name) != nil })
 		wg.Go(func() {
 			e := EncryptionOf(adminc.Survey[encryption.Report](ctx, c, daemons, encryption.CommandReport))
-			encrypted = e.count()
+			found.encrypted = e.count()
 			for _, w := range e.Warnings() {
 				add(w)
 			}
@@ -95,22 +103,31 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 				}
 			case strings.HasPrefix(name, "mds.") && slow(name, name):
 				rankHealth(ctx, c, name, add)
+			case strings.HasPrefix(name, "mon."):
+				var space MonSpace
+				if ask(name, "store", &space) == nil && space.nearlyFull() {
+					add(space.warning(name))
+				}
 			}
 		})
 	})
-	wg.Go(func() {
-		for _, m := range mounts() {
-			slow(m.Point, localmount.ControlSocket(m.Dev))
-		}
-	})
+	for _, m := range mounts {
+		wg.Go(func() { slow(m.Point, localmount.ControlSocket(m.Dev)) })
+	}
+	stalls := why.FindStalls(ctx, c, mounts)
 	wg.Wait()
+	out = append(out, waitingWarnings(stalls)...)
+	out = append(out, silenceWarnings(c, daemons, stalls)...)
 	out = append(out, diskWarnings(stores, badReads)...)
 	out = append(out, networkWarnings(networks)...)
 	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
 	// Each rank reports the same client.
-	return slices.CompactFunc(out, func(a, b Warning) bool {
+	out = slices.CompactFunc(out, func(a, b Warning) bool {
 		return strings.HasPrefix(a.Code, "CLIENT_") && b.Code == a.Code && b.Subject == a.Subject
-	}), encrypted
+	})
+	found.warnings = withBlocked(out, stalls.Causes(blockedAfter))
+	found.delayed = len(stalls.Causes(delayedAfter)) > 0
+	return found
 }
 
 // warmUp is how long a process may be slow after it starts, while it waits for others to start.
@@ -132,20 +149,6 @@ func recentSlowOps(ops []watch.Slow, started, now time.Time) (n int, newest watc
 }
 
 func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(Warning)) {
-	var w struct {
-		Waits []struct {
-			Kind, What string
-			For        []string
-			SinceMs    int64 `json:"since_ms"`
-		}
-	}
-	if c.AskWaits(ctx, name, &w) == nil {
-		for _, x := range w.Waits {
-			if x.Kind == "request" && x.SinceMs > 5000 {
-				add(warn("WAITING", name, "", "%s has waited for %s: %s", x.What, report.Millis(x.SinceMs), strings.Join(x.For, "; ")))
-			}
-		}
-	}
 	var damage mds.Damage
 	if c.Ask(ctx, name, "damage", &damage) == nil && damage.Count > 0 {
 		add(damageWarning(name, damage))

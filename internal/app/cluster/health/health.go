@@ -2,11 +2,11 @@
 package health
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
@@ -32,6 +32,8 @@ type Report struct {
 	Damaged  []Damage  `json:"damaged,omitempty"` // the objects of OBJECT_DAMAGED
 
 	Encryption *EncryptedPlaces `json:"encryption,omitempty"` // nil if no daemon has a secret
+
+	delayed bool // see findings
 }
 
 // Exit returns the exit status that monitoring plugins expect: 0 ok, 1 warn, 2 error.
@@ -41,7 +43,7 @@ func (h *Report) Exit() int {
 
 // Check asks the monitors, the daemons and this host's mounts. Dir is as for connect.Env.Admin.
 func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
-	s, err := FetchStatus(ctx, e)
+	s, err := fetchStatus(ctx, e)
 	if err != nil {
 		return nil, err
 	}
@@ -50,35 +52,61 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 
 // Check adds what the daemons and this host's mounts say to the monitors' warnings.
 func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
-	ofDaemons, encrypted := daemonHealth(ctx, c, func() []localmount.Info { return localmount.OfCluster(ctx, s.Cluster) })
-	h := healthOf(slices.Concat(s.Warnings, ofDaemons, s.upgradeWarnings(ctx, c)))
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	c = s.forOneCheck(c)
+	found := daemonHealth(ctx, c, localmount.OfCluster(ctx, s.Cluster))
+	h := healthOf(slices.Concat(s.Warnings, found.warnings, s.upgradeWarnings(ctx, c)))
 	if h.Warnings == nil {
 		h.Warnings = []Warning{} // JSON has a list
 	}
-	h.Damaged, h.Encryption = s.damaged, encrypted
+	h.Damaged = s.damaged
+	h.Encryption = found.encrypted
+	h.delayed = found.delayed
 	explainSpace(ctx, c, h.Warnings)
 	if c.ClientKey {
 		h.Note = connect.DaemonsNotChecked
 	}
+	if ctx.Err() != nil {
+		h.Add(nil, fmt.Sprintf("some daemons were not checked within %v", checkTimeout))
+	}
 	return h
+}
+
+// checkTimeout matters only if more daemons hang than are asked at a time.
+const checkTimeout = 10 * time.Second
+
+// forOneCheck returns a client that has the status's maps, and waits only once for a silent daemon.
+func (s *Status) forOneCheck(base *adminc.Client) *adminc.Client {
+	c := *base
+	c.Maps = func() adminc.Maps { return s.maps }
+	c.LongWaits = true
+	c.Silence = &adminc.Silence{}
+	for _, m := range s.Mons {
+		if m.State == MonSilent {
+			c.Silence.Add(m.Name, fmt.Errorf("%s: %s", m.Name, m.Why))
+		}
+	}
+	return &c
 }
 
 // BeyondMaps returns the warnings that StatusOf does not show: the others of FetchStatus, and those of the
 // daemons. It asks no mounts.
 func BeyondMaps(ctx context.Context, e *connect.Env) (ofStatus, ofDaemons []Warning, _ error) {
-	s, err := FetchStatus(ctx, e)
+	s, err := fetchStatus(ctx, e)
 	if err != nil {
 		return nil, nil, err
 	}
-	c := e.Admin(ctx, "")
-	c.LongWaits, c.Pool = true, &admin.Pool{}
+	c := s.forOneCheck(e.Admin(ctx, ""))
+	c.Pool = &admin.Pool{}
 	ofStatus = slices.DeleteFunc(s.Warnings, func(w Warning) bool { return slices.Contains(s.ofMaps, w) })
-	ofDaemons, _ = daemonHealth(ctx, c, func() []localmount.Info { return nil })
+	ofDaemons = daemonHealth(ctx, c, nil).warnings
 	ofDaemons = append(ofDaemons, s.upgradeWarnings(ctx, c)...)
-	return ofStatus, ofDaemons, cmp.Or(c.Maps().Err, ctx.Err()) // a daemon that was not asked would seem to be well
+	return ofStatus, ofDaemons, ctx.Err() // a daemon that was not asked would seem to be well
 }
 
 func healthOf(list []Warning) *Report {
+	sortWarnings(list)
 	h := &Report{Status: "ok", Warnings: list}
 	for _, w := range list {
 		if h.Status != sevError {

@@ -6,18 +6,19 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/advice"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // warnings lists the problems that the maps show, worst first.
-func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes map[wire.OSDID]mon.OSDNote, launcher Launcher) []Warning {
+func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes map[wire.OSDID]mon.OSDNote, launcher advice.Launcher) []Warning {
 	out := []Warning{}
 	add := func(code, subject, do, format string, a ...any) {
 		out = append(out, warn(code, subject, do, format, a...))
 	}
 	if om.Full {
-		add("OSD_FULL", Fullest(om), "", "%s is full: nothing can be written until something is deleted", Fullest(om))
+		add("OSD_FULL", advice.Fullest(om), "", "%s is full: nothing can be written until something is deleted", advice.Fullest(om))
 	}
 	if len(fm.Ranks) == 0 {
 		add("RANK_NONE", "rank 0", launcher.AddMDS(fm.MaxRanks), "no rank")
@@ -82,7 +83,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		add("PG_DEGRADED", "cluster", "", "%d of %d PGs with too few replicas", n, pgs.Total)
 	}
 	if om.NearFull && !om.Full {
-		add("OSD_NEARFULL", Fullest(om), "", "%s is nearly full", Fullest(om))
+		add("OSD_NEARFULL", advice.Fullest(om), "", "%s is nearly full", advice.Fullest(om))
 	}
 	return out
 }
@@ -96,15 +97,4 @@ func needed(om *clustermap.OSDMap, id wire.OSDID) bool {
 		}
 	}
 	return false
-}
-
-// Fullest names the OSD with the highest utilization.
-func Fullest(om *clustermap.OSDMap) string {
-	name, most := "an OSD", -1.0
-	for _, id := range om.OSDIDs() {
-		if o := om.OSDs[id]; o.Up && o.Total > 0 && float64(o.Used)/float64(o.Total) > most {
-			name, most = fmt.Sprintf("osd.%d", id), float64(o.Used)/float64(o.Total)
-		}
-	}
-	return name
 }

@@ -35,9 +35,12 @@ func (p ShareProblems) Warnings() (warnings []Warning) {
 // DelaysClients reports whether a new client would probably have to wait, or would hasten an eviction.
 func DelaysClients(warnings []Warning) bool {
 	return slices.ContainsFunc(warnings, func(w Warning) bool {
-		return w.Severity == sevError || slices.Contains([]string{"RANK_RECOVERING", "RANK_THROTTLED", "WAITING", "CLIENT_SILENT", "CLIENT_BLOCKED"}, w.Code)
+		return w.Severity == sevError || slices.Contains([]string{"RANK_RECOVERING", "RANK_THROTTLED", "WAITING", "DAEMON_SILENT", "CLIENT_SILENT", "CLIENT_BLOCKED"}, w.Code)
 	})
 }
+
+// DelaysClients also considers the waits that are still too short for a warning.
+func (h *Report) DelaysClients() bool { return h.delayed || DelaysClients(h.Warnings) }
 
 // Add adds warnings, and a note unless that is empty.
 func (h *Report) Add(warnings []Warning, note string) {

@@ -9,8 +9,10 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/advice"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -37,9 +39,10 @@ type Status struct {
 
 	Coding []mon.PoolCoding `json:"coding,omitempty"`
 
+	maps     adminc.Maps
 	damaged  []Damage
 	ofMaps   []Warning // those of Warnings that the maps alone show
-	launcher Launcher
+	launcher advice.Launcher
 
 	unfinalized bool
 }
@@ -83,6 +86,18 @@ type PGStatus struct {
 
 // FetchStatus asks the monitors.
 func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
+	s, err := fetchStatus(ctx, e)
+	if err != nil || s.PGs.Filling == 0 {
+		return s, err
+	}
+	if err := addRecovery(ctx, e, s); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// fetchStatus leaves out the progress of recovery, which takes seconds to measure.
+func fetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	m, err := e.DialMonitorsAs(ctx, connect.NewInstance(wire.KindTool, 0))
 	if err != nil {
 		return nil, err
@@ -94,7 +109,7 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 			return nil, err
 		}
 	}
-	s := statusOf(m.OSDMap(), m.FSMap(), notes, LauncherOf(e.Conf))
+	s := statusOf(m.OSDMap(), m.FSMap(), notes, advice.LauncherOf(e.Conf))
 	s.addSeededBugs(e.SeededBugs())
 	dump, err := connect.MonCommand(ctx, m, "pg", "dump")
 	if err != nil {
@@ -112,6 +127,7 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if err := s.addUsage(dump); err != nil {
 		return nil, err
 	}
+	s.maps.Mons = m.MonMap().Mons
 	s.addMons(askMons(ctx, e, m.MonMap()))
 	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), e.Conf.Secure()) {
 		s.warn(w)
@@ -125,11 +141,7 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if err := s.addCA(ctx, e, m); err != nil {
 		return nil, err
 	}
-	if s.PGs.Filling > 0 {
-		if err := addRecovery(ctx, e, s); err != nil {
-			return nil, err
-		}
-	}
+	sortWarnings(s.Warnings)
 	return s, nil
 }
 
@@ -191,12 +203,13 @@ func (s *Status) addUsage(df json.RawMessage) error {
 
 // StatusOf is the part of the status that the maps alone show.
 func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status {
-	return statusOf(om, fm, nil, Launcher{})
+	return statusOf(om, fm, nil, advice.Launcher{})
 }
 
-func statusOf(om *clustermap.OSDMap, fm *clustermap.FSMap, notes map[wire.OSDID]mon.OSDNote, launcher Launcher) *Status {
+func statusOf(om *clustermap.OSDMap, fm *clustermap.FSMap, notes map[wire.OSDID]mon.OSDNote, launcher advice.Launcher) *Status {
 	s := &Status{Cluster: om.Cluster.String(), OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, Fenced: len(om.Blocklist), launcher: launcher,
 		Here: []string{}, Mons: []MonStatus{}, OSDs: []OSDStatus{}, Ranks: []RankStatus{}, Standbys: []string{}}
+	s.maps = adminc.Maps{OSD: om, FS: fm}
 	hosts := mon.HostsOf(om)
 	for _, id := range om.OSDIDs() {
 		o := om.OSDs[id]

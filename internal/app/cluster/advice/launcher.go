@@ -1,4 +1,5 @@
-package health
+// Package advice has the parts of remedies that `capstan health` and `capstan why` share.
+package advice
 
 import (
 	"fmt"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/cluster/advice"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -44,7 +44,7 @@ func (s *snapshot) unavailableRanks() (out []*Link) {
 	for _, n := range slices.Sorted(maps.Keys(s.fm.Ranks)) {
 		state := s.fm.Ranks[n].State
 		switch {
-		case !s.fm.Wanted(n), s.admin.ClientKey && serves(state.String()):
+		case !s.fm.Wanted(n), s.admin.ClientKey && serves(state.String()) && s.silent[s.holder(int32(n))] == nil:
 		case s.rank(int32(n)) == nil || !serves(state.String()):
 			out = append(out, s.rankState(int32(n))...)
 		default:
@@ -142,7 +142,7 @@ func (s *snapshot) missingOSDs(pg wire.PGID) []wire.OSDID {
 
 func (s *snapshot) unavailableOSDs() (out []*Link) {
 	if s.om != nil && s.om.Full {
-		out = append(out, &Link{At: s.at(health.Fullest(s.om)), What: "is full, so all writes fail", Do: "delete files, or add OSDs; see `capstan osd df`"})
+		out = append(out, &Link{At: s.at(advice.Fullest(s.om)), What: "is full, so all writes fail", Do: "delete files, or add OSDs; see `capstan osd df`"})
 	}
 	unheard := map[string][]string{} // by whom
 	for _, name := range s.osdNames() {

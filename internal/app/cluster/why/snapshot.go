@@ -11,8 +11,8 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/advice"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
@@ -38,7 +38,7 @@ type snapshot struct {
 	notes   []string
 	session []mds.SessionInfo
 
-	launcher     health.Launcher
+	launcher     advice.Launcher
 	addrs        map[string]string  // of the daemons in the maps, those that are down included
 	hosts        map[string]string  // of the OSDs
 	down         map[string]bool    // OSDs that are marked down
@@ -62,7 +62,7 @@ type monState struct {
 // newSnapshot has what the maps say.
 func newSnapshot(c *adminc.Client) *snapshot {
 	maps := c.Maps()
-	s := &snapshot{admin: c, om: maps.OSD, fm: maps.FS, monErr: maps.Err, launcher: health.LauncherIn(c.Dir), addrs: maps.Addrs(),
+	s := &snapshot{admin: c, om: maps.OSD, fm: maps.FS, monErr: maps.Err, launcher: advice.LauncherIn(c.Dir), addrs: maps.Addrs(),
 		silent: map[string]error{}, osds: map[string]osdserver.Waits{}, mons: map[string]*monState{},
 		hosts: map[string]string{}, down: map[string]bool{}, reconnecting: map[int32][]string{}, shown: map[*osd.OpState]bool{}}
 	if s.om != nil {
@@ -76,11 +76,11 @@ func newSnapshot(c *adminc.Client) *snapshot {
 }
 
 // takeSnapshot asks all daemons, and the cluster's mounts on this machine.
-func takeSnapshot(ctx context.Context, c *adminc.Client) *snapshot {
+func takeSnapshot(ctx context.Context, c *adminc.Client, mounts func() ([]localmount.Info, error)) *snapshot {
 	s, cluster := newSnapshot(c), connect.ClusterID(c)
 	s.host, _ = os.Hostname()
 	var wg sync.WaitGroup
-	all, err := localmount.List()
+	all, err := mounts()
 	if err != nil {
 		s.notes = append(s.notes, err.Error())
 	}
@@ -114,6 +114,9 @@ func takeSnapshot(ctx context.Context, c *adminc.Client) *snapshot {
 		}
 		return m.cluster != "" && m.cluster != cluster
 	})
+	if c.ClientKey {
+		s.probeAwaited(ctx)
+	}
 	return s
 }
 

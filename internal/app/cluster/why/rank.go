@@ -93,7 +93,7 @@ func (s *snapshot) owners(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) (ou
 		case "journal":
 			out = append(out, s.journal(r, on.Text))
 		case "object", "recovery":
-			l := &Link{At: r.Daemon, What: "waits for " + on.Text, On: s.objectsOf(r.Objects, on.Ino)}
+			l := &Link{At: r.Daemon, What: "waits for " + on.Text, On: s.objectsOf(r.Objects, on.Ino), secondary: true}
 			if len(l.On) == 0 {
 				l.On = s.objectsOf(r.Objects, "")
 			}
@@ -108,7 +108,7 @@ func (s *snapshot) owners(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) (ou
 			}
 			out = append(out, l)
 		default:
-			l := &Link{At: r.Daemon, What: "waits for " + on.Text, SinceMs: on.SinceMs, DeadlineMs: on.DeadlineMs}
+			l := &Link{At: r.Daemon, What: "waits for " + on.Text, SinceMs: on.SinceMs, DeadlineMs: on.DeadlineMs, secondary: true}
 			if on.Kind == "rank" && on.Rank != r.Rank {
 				l.On = s.acrossRanks(r.Rank, on.Rank, w, seen)
 			}
@@ -124,7 +124,7 @@ func (s *snapshot) requestOwner(r *mdsserver.Waits, on *mds.On, seen []*mds.Wait
 			return s.rankWait(r, x, seen)
 		}
 	}
-	return &Link{At: r.Daemon, What: on.Text, SinceMs: on.SinceMs}
+	return &Link{At: r.Daemon, What: on.Text, SinceMs: on.SinceMs, secondary: true}
 }
 
 // journal is the rank's journal and the object writes that carry it.
@@ -132,7 +132,7 @@ func (s *snapshot) journal(r *mdsserver.Waits, text string) *Link {
 	if text == "" {
 		text = fmt.Sprintf("durable up to %d of %d", r.Journal.Durable, r.Journal.End)
 	}
-	l := &Link{At: r.Daemon, What: "waits for its journal: " + text, SinceMs: r.Journal.SinceMs}
+	l := &Link{At: r.Daemon, What: "waits for its journal: " + text, SinceMs: r.Journal.SinceMs, secondary: true}
 	for i := range r.Objects {
 		if o := &r.Objects[i]; strings.HasPrefix(o.Object, "journal.") {
 			l.On = append(l.On, s.object(o))

@@ -1,6 +1,6 @@
 // Package why implements `capstan why`. It follows waits through processes, mounts, ranks, OSDs and
 // monitors until it reaches the root cause. It takes one snapshot of all daemons and local mounts,
-// and follows links within that.
+// and follows links within that. Stalls gives `capstan health` the ends of the chains.
 package why
 
 import (
@@ -9,11 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
@@ -29,6 +30,8 @@ type Link struct {
 	DeadlineMs int64   `json:"deadline_ms,omitempty"` // time left until the wait is ended by force
 	Do         string  `json:"do,omitempty"`          // what helps
 	On         []*Link `json:"on,omitempty"`
+
+	secondary bool // it waits behind other work, which the chain does not show
 }
 
 // Chains answers one question.
@@ -41,10 +44,13 @@ type Chains struct {
 	Unavailable []*Link `json:"unavailable,omitempty"`
 }
 
+// InodeFinder returns the number of the inode that a user has named.
+type InodeFinder func(ctx context.Context, c *adminc.Client, name string) (string, error)
+
 // Explain returns the waits of a path, inode, process or request (CLIENT:TID), or all if what is
 // "".
-func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error) {
-	s := takeSnapshot(ctx, c)
+func Explain(ctx context.Context, c *adminc.Client, what string, find InodeFinder) (*Chains, error) {
+	s := takeSnapshot(ctx, c, localmount.List)
 	if c.ClientKey && len(s.mounts) == 0 {
 		return nil, cmp.Or(s.monErr, errors.New("permission denied: the cluster has no mount on this host, and "+connect.DaemonsNotChecked))
 	}
@@ -63,7 +69,7 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 	case isRequestID(what):
 		s.whyRequest(out, what)
 	default:
-		ino, err := inspect.InodeNumber(ctx, c, what)
+		ino, err := find(ctx, c, what)
 		if err == nil {
 			err = s.whyInode(ctx, out, ino)
 		}
@@ -77,6 +83,7 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 			s.notes = append(s.notes, fmt.Sprintf("cannot find %s: %v", what, err))
 		}
 	}
+	s.nameFiles(ctx, slices.Concat(out.Chains, out.Unavailable))
 	out.Notes = s.notes
 	return out, nil
 }

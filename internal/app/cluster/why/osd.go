@@ -50,6 +50,10 @@ func (s *snapshot) object(o *objecter.OpenOp) *Link {
 	name := osdName(wire.OSDID(o.OSD))
 	l.What += " at its primary " + name
 	waits, asked := s.osds[name]
+	if s.admin.ClientKey {
+		l.On = s.unasked(name)
+		return l
+	}
 	if !asked {
 		if l.On = s.trouble(name); len(l.On) == 0 {
 			l.On = s.monitors() // they did not say where it is
@@ -63,6 +67,7 @@ func (s *snapshot) object(o *objecter.OpenOp) *Link {
 		}
 	}
 	l.On = []*Link{{At: s.at(name), What: "does not have it: it is in transit, or the sender cannot reach this OSD"}}
+	l.On[0].secondary = len(waits.Ops) > 0 // a busy OSD neither reads nor lists everything
 	if !o.Sent {
 		l.On[0].What, l.On[0].On = "is being connected to, or refused it and is asked again", s.trouble(name)
 	}
@@ -148,6 +153,11 @@ func (s *snapshot) osdOp(name string, x *osd.OpState) *Link {
 			if o.On == nil {
 				o.At = s.at(peer)
 			}
+		case "store":
+			o.At = s.at(name)
+			o.Do = "check its disk; `capstan osd perf` compares the OSDs"
+		case "op":
+			o.secondary = true
 		case "monitors":
 			o.On = s.monitors()
 		}

@@ -24,8 +24,9 @@ func (s *snapshot) process(pid int, on *Link) *Link {
 // mountWait is what an operation of a mount waits for.
 func (s *snapshot) mountWait(m *mountState, w *client.Waiting) *Link {
 	l := &Link{At: "mount " + m.Point, What: fmt.Sprintf("%s of ino %s waits for %s", w.Op, w.Ino, w.On), SinceMs: w.SinceMs}
-	if s.admin.ClientKey && w.For != "kernel" {
-		return l // the rest of the chain is in daemons that were not asked
+	if s.admin.ClientKey && asksRank(w) {
+		l.On = s.unaskedRank(rankOf(w))
+		return l
 	}
 	switch w.For {
 	case "rate":
@@ -77,10 +78,13 @@ func (s *snapshot) noRank(m *mountState, rank int32) []*Link {
 			return []*Link{{At: "mount " + m.Point, What: "has no session with the rank (" + x.State + ")", On: s.rankState(rank)}}
 		}
 	}
+	if s.admin.ClientKey {
+		return s.trouble(s.holder(rank))
+	}
 	if stalled := s.rankStalled(rank); stalled != nil {
 		return stalled
 	}
-	return []*Link{{At: s.rank(rank).Daemon, What: "has not parked it: the request or its reply is in transit"}}
+	return []*Link{{At: s.at(s.rank(rank).Daemon), What: "has not parked it: the request or its reply is in transit", secondary: true}}
 }
 
 // capsOf names who has the caps that a mount waits for.

@@ -1,0 +1,35 @@
+package health
+
+import (
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+)
+
+// MonSpace answers a monitor's admin command "store".
+type MonSpace struct {
+	Dir   string `json:"dir"`
+	Host  string `json:"host"`
+	Total uint64 `json:"total"` // bytes of the directory's file system
+	Free  uint64 `json:"free"`
+}
+
+// MeasureMonSpace looks at the file system of a monitor's state directory.
+func MeasureMonSpace(dir string) (MonSpace, error) {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return MonSpace{}, fmt.Errorf("statfs %s: %w", dir, err)
+	}
+	host, err := os.Hostname()
+	return MonSpace{Dir: dir, Host: host, Total: fs.Blocks * uint64(fs.Frsize), Free: fs.Bavail * uint64(fs.Frsize)}, err
+}
+
+// nearlyFull has an absolute limit too, because a monitor needs only a sliver of a large disk.
+func (s MonSpace) nearlyFull() bool { return s.Free < min(s.Total/10, 1<<30) }
+
+func (s MonSpace) warning(name string) Warning {
+	return warn("MON_DISK", name, "", "the file system of %s on %s has only %s of %s free", s.Dir, s.Host, report.Size(s.Free), report.Size(s.Total))
+}
