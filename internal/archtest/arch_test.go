@@ -56,7 +56,7 @@ var allowed = map[string][]string{
 		"internal/shell/access", "osd", "osd/server/store", "internal/shell/mapfile", "objecter",
 		"monc", "msgr", "wire", "clustermap", "internal/shell/admin",
 	},
-	"osd/server/store": {"osd", "clustermap", "journal", "wire"}, // osd: the Store interface it implements
+	"osd/server/store": {"osd", "osd/internal/throttle", "clustermap", "journal", "wire"}, // osd: the Store interface it implements
 	"mon/server": {
 		"internal/shell/access", "internal/shell/conf", "internal/shell/netaddr", "mon",
 		"internal/shell/auth", "internal/shell/auth/keyring", "msgr", "wire", "clustermap",

@@ -8,6 +8,7 @@ import "strings"
 var osdComponents = map[string]string{
 	"env":      "",
 	"sched":    "",
+	"throttle": "",
 	"blockmap": "",
 	"object":   "sched blockmap",
 	"acting":   "",

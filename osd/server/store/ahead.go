@@ -18,7 +18,7 @@ const (
 
 // atWork reports whether anybody wants something of the store or its disk. Caller holds mu.
 func (s *Store) atWork() bool {
-	return s.failed != nil || s.closing || s.ckptWant || s.w.End() != s.header.Expire.Pos || s.pins.readers[s.pins.gen].Load() > 0
+	return s.failed != nil || s.closing || s.ckptWant || !s.checkpointed() || s.pins.readers[s.pins.gen].Load() > 0
 }
 
 // writeAhead makes some free space ready, and stops when there is work. Only the checkpointer calls it, at rest.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"unsafe"
@@ -121,6 +122,23 @@ type blockFile struct {
 		Forget(off, n int64)
 	}
 	bad atomic.Uint64
+
+	stall   stallWatch
+	syncing sync.Mutex // guards syncErr
+	syncErr error
+}
+
+// sync makes the file durable. The kernel reports a failed write-back to one caller only, who need
+// not be its writer. So syncs take turns, and all fail once one has.
+func (b *blockFile) sync() error {
+	b.stall.begin()
+	defer b.stall.end()
+	b.syncing.Lock()
+	defer b.syncing.Unlock()
+	if b.syncErr == nil {
+		b.syncErr = b.f.Sync()
+	}
+	return b.syncErr
 }
 
 // ref is where a block's durable content lies; phys 0 is a hole.
@@ -194,6 +212,8 @@ func (b *blockFile) forget(e extent) {
 }
 
 func (b *blockFile) write(e extent, p []byte) error {
+	b.stall.begin()
+	defer b.stall.end()
 	_, err := b.f.WriteAt(p, int64(e.phys)*BlockBytes)
 	return err
 }
@@ -213,6 +233,8 @@ func openDirect(fs crashdisk.FS, name string, buffered crashdisk.File) crashdisk
 
 // writeDirect is write, past the page cache if the system takes these bytes so.
 func (b *blockFile) writeDirect(e extent, p []byte) error {
+	b.stall.begin()
+	defer b.stall.end()
 	if b.direct != nil && uintptr(unsafe.Pointer(&p[0]))%BlockBytes == 0 {
 		_, err := b.direct.WriteAt(p, int64(e.phys)*BlockBytes)
 		if !errors.Is(err, syscall.EINVAL) { // the device has larger blocks than ours

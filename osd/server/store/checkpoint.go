@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 )
 
-// A checkpoint, step by step. (1) Freeze, under mu: note the end of the log; give every
+// A checkpoint, step by step. (1) Freeze, under mu: log what is held and note the end of the log; give every
 // buffer a fresh block; encode every changed record. (2) Write the buffers to their blocks,
 // sync the block file. (3) Wait until the log is durable up to the noted end: the database
 // must not be ahead of it. (4) One database transaction with all changes and the log's new
@@ -75,7 +75,7 @@ func (s *Store) checkpoint() error {
 		s.mu.Unlock()
 		return nil
 	}
-	if s.w.End() == s.header.Expire.Pos && !s.moved {
+	if s.checkpointed() && !s.moved {
 		if s.idle++; s.idle > 2 { // nothing was submitted since the last ones
 			s.ckptBusy = true
 			s.rest()
@@ -125,6 +125,7 @@ func (s *Store) checkpoint() error {
 
 // freeze collects what the checkpoint will store. Caller holds mu.
 func (s *Store) freeze() *checkpoint {
+	s.logHeld(s.held.takeAll())
 	c := &checkpoint{mark: s.w.Mark(), batch: newBatch(), freed: s.freed, n: s.nfreed}
 	s.freed, s.nfreed, s.moved = nil, 0, false
 	for _, id := range s.deadOmap {
@@ -230,9 +231,12 @@ func (s *Store) freezeBufs(c *checkpoint, o *object) {
 // writeFrozen writes the frozen buffers, which nobody changes, and makes the block file durable.
 func (s *Store) writeFrozen() error {
 	if len(s.frozen) == 0 {
-		return nil // direct writes are synced by the commits that this checkpoint waits for
+		return nil // direct writes are synced before the end of the commits that this checkpoint waits for
 	}
-	fs := s.frozen
+	s.mu.Lock()
+	window := s.unsynced.Size()
+	s.mu.Unlock()
+	fs, unsynced := s.frozen, 0
 	run := make([]byte, 0, 64*BlockBytes)
 	for a := 0; a < len(fs); {
 		run = append(run[:0], fs[a].b.b[:]...)
@@ -245,8 +249,15 @@ func (s *Store) writeFrozen() error {
 			return err
 		}
 		a = b
+		unsynced += len(run)
+		if unsynced >= window && a < len(fs) {
+			if err := s.data.sync(); err != nil {
+				return err
+			}
+			unsynced = 0
+		}
 	}
-	return s.data.f.Sync()
+	return s.data.sync()
 }
 
 // finish lets go of what the checkpoint has stored.

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -29,24 +28,20 @@ func (s *Store) commitLoop() {
 			s.work.Wait()
 			continue
 		}
-		// Every large write of these records was launched before they were logged.
-		began, direct, err := time.Now(), s.launched, error(nil)
-		syncData := s.synced < direct
+		// The blocks of these records are synced meanwhile. A replay knows a record whose data did not
+		// arrive (replay.go), and the run is not durable before both are there.
+		began, transfers := time.Now(), s.logged
+		s.logged = nil
 		s.mu.Unlock()
-		if syncData {
-			err = s.commitWithData(b, direct)
-		} else {
-			err = s.commitLog(b)
-		}
-		took := time.Since(began)
+		err := s.commitLog(b)
 		s.mu.Lock()
-		s.count.CommitTook.Add(int64(took))
+		if err == nil {
+			err = s.awaitTransfers(transfers)
+		}
+		s.count.CommitTook.Add(int64(time.Since(began)))
 		if err != nil {
 			s.fail(err)
 			continue
-		}
-		if syncData {
-			s.synced = max(s.synced, direct)
 		}
 		s.count.Commits++
 		s.count.LogBytes += uint64(len(b))
@@ -69,23 +64,9 @@ func (s *Store) commitLoop() {
 	}
 }
 
-// commitWithData makes a run of the log durable and the first direct flights as well, at the same time: a replay
-// knows a record whose data did not arrive (replay.go), and nobody is told before both are there.
-func (s *Store) commitWithData(b []byte, direct uint64) error {
-	logged := make(chan error, 1)
-	go func() { logged <- s.commitLog(b) }()
-	s.mu.Lock()
-	err := s.awaitLanding(direct)
-	s.mu.Unlock()
-	if err == nil {
-		if err = s.data.f.Sync(); err != nil {
-			err = fmt.Errorf("%s: %w", blockName, err)
-		}
-	}
-	return errors.Join(err, <-logged)
-}
-
 func (s *Store) commitLog(b []byte) error {
+	s.logStall.begin()
+	defer s.logStall.end()
 	if err := s.appender.append(b); err != nil {
 		return fmt.Errorf("%s: %w", walName, err)
 	}

@@ -29,12 +29,11 @@
 // began (its mark).
 //
 // What holds.
-//   - A transaction is durable when its record is and the bytes of its direct writes are. Both
-//     are synced at the same time, and nobody is told before both are over, in the order of the
-//     log. So after a crash a record may lack its bytes: replay ends the log there (replay.go).
-//     meta.db is never ahead of what is durable.
-//   - One commit is under way at a time. It syncs all direct writes launched before it began, so
-//     those of every record in it.
+//   - A transaction is durable when its record is and the bytes of its direct writes are. A large
+//     one is logged after its bytes are synced, and other PGs overtake it meanwhile (held.go). The
+//     log has each PG's transactions in order. meta.db is never ahead of what is durable.
+//   - One commit is under way at a time. It ends when the direct writes of its records are synced
+//     too. So after a crash a record may lack its bytes: replay ends the log there (replay.go).
 //   - No block that the last checkpoint or a record behind it leads to is ever overwritten: new
 //     content goes to fresh blocks, and a freed block is free only after the next checkpoint.
 //     So replay always starts from what the checkpoint saw, and a torn write damages nothing
@@ -57,5 +56,5 @@
 // update is atomic and durable at return by definition. What bbolt makes of a crash in the
 // middle of an update is thus its own authors' promise and not tested here.
 //
-// Start at submit.go, then apply.go, commit.go, checkpoint.go, recover.go, replay.go.
+// Start at submit.go, then apply.go, held.go, commit.go, checkpoint.go, recover.go, replay.go.
 package store

@@ -70,7 +70,7 @@ func TestALargeWriteInFlight(t *testing.T) {
 		t.Error("a block in flight is taken for damaged")
 	}
 	s.mu.Lock()
-	landed, durable := s.landed, s.w.Durable()
+	landed, durable := len(s.landed), s.w.Durable()
 	s.mu.Unlock()
 	if landed != 0 || durable != s.header.Expire.Pos || len(done) != 0 {
 		t.Errorf("%d landed, durable to %d, %d told while the write hangs", landed, durable, len(done))

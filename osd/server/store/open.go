@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/osd/internal/throttle"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -29,6 +30,7 @@ func Open(dir string, o Options) (*Store, error) {
 	go s.commitLoop()
 	go s.commitLoop()
 	go s.checkpointLoop()
+	s.wg.Go(s.syncLoop)
 	if s.audit != nil {
 		s.wg.Go(s.auditLoop)
 	}
@@ -49,6 +51,9 @@ func openStore(dir string, o Options, thorough bool) (_ *Store, err error) {
 		kick: make(chan struct{}, 1), stop: make(chan struct{}), host: &host{leaving: make(chan struct{})}}
 	s.rekey.work = make(chan struct{}, 1)
 	s.work.L, s.room.L, s.fly.L, s.down.L = &s.mu, &s.mu, &s.mu, &s.mu
+	s.synced.L = &s.mu
+	s.unsynced = throttle.NewWindow(unsyncedWindow)
+	s.held.pgs = map[wire.PGID]bool{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.closeFiles())

@@ -136,5 +136,5 @@ func (s *Store) AwaitRoom() {
 // behind reports whether Submit is half way to waiting for a checkpoint. Caller holds mu.
 func (s *Store) behind() bool {
 	return s.dirtyKeys > 2*s.dirtyKeyLimit() || (s.dirtyBufs+len(s.frozen))*BlockBytes > s.o.DirtyBytes/4*3 ||
-		s.wal.ring.Room(s.header.Expire.Pos, s.w.End(), s.o.Limits) < s.wal.ring.Size/4
+		s.logRoom() < s.wal.ring.Size/4
 }

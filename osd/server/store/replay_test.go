@@ -16,6 +16,7 @@ type heldSync struct {
 	*crashdisk.Disk
 	leave  chan struct{}
 	logged chan struct{}
+	begun  chan struct{} // a sync of the block file
 }
 
 func (d heldSync) Open(name string) (crashdisk.File, error) {
@@ -34,6 +35,7 @@ type heldFile struct {
 
 func (f heldFile) Sync() error {
 	if f.name == blockName {
+		f.d.begun <- struct{}{}
 		<-f.d.leave
 		return f.File.Sync()
 	}
@@ -56,17 +58,19 @@ func halfCommitted(t *testing.T) (disk *crashdisk.Disk, logBefore []byte) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	d := heldSync{disk, make(chan struct{}, 100), make(chan struct{}, 100)}
+	d := heldSync{disk, make(chan struct{}, 100), make(chan struct{}, 100), make(chan struct{}, 100)}
 	o.FS = d
 	d.leave <- struct{}{} // Open syncs once
 	s = mustOpen(t, "sim", o)
 	<-d.logged
+	<-d.begun
 	told := make(chan error, 3)
 	submit := func(name string, n uint64, data []byte) {
 		s.Submit(put(name, n, 0, data), func(err error) { told <- err })
 	}
 	submit("first", 2, fill(64<<10, 'f'))
 	<-d.logged
+	<-d.begun
 	submit("o", 3, fill(64<<10, 'b')) // these two gather behind the first
 	submit("behind", 4, []byte("behind"))
 	disk.Corrupt(walName, func(b []byte) []byte { logBefore = bytes.Clone(b); return b })
@@ -76,7 +80,10 @@ func halfCommitted(t *testing.T) (disk *crashdisk.Disk, logBefore []byte) {
 	}
 	<-d.logged
 	s.mu.Lock()
-	err := s.awaitLanding(s.launched)
+	for s.aloft > 0 && s.failed == nil {
+		s.room.Wait()
+	}
+	err := s.failed
 	s.mu.Unlock()
 	if err != nil || len(told) != 0 {
 		t.Errorf("%d were told before the data was durable (%v)", len(told), err)

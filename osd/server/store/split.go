@@ -47,7 +47,7 @@ func (s *Store) allStored() error {
 			return s.failed
 		case s.closing:
 			return ErrClosed
-		case !s.ckptBusy && s.w.End() == s.header.Expire.Pos && !s.moved:
+		case !s.ckptBusy && s.checkpointed() && !s.moved:
 			return nil
 		}
 		if !s.ckptBusy {

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd"
+	"github.com/capstan-fs/capstan/osd/internal/throttle"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -56,6 +57,7 @@ type Options struct {
 	inlineAudit  int64 // default inlineAuditBytes
 	cachedGroups int   // default maxCachedGroups
 	splitAtOnce  int   // default clustermap.SplitAtOnce
+	eagerBytes   int   // default maxEagerBytes
 	manualRekey  bool  // the test calls rekeyStep
 }
 
@@ -80,6 +82,7 @@ func (o *Options) fill(dir string) {
 	o.CacheObjects = max(o.CacheObjects, 16)
 	def(&o.DirectBytes, osd.LendBelow)
 	def(&o.MaxRuns, 64)
+	def(&o.eagerBytes, maxEagerBytes)
 	def(&o.cachedGroups, maxCachedGroups)
 	def(&o.splitAtOnce, clustermap.SplitAtOnce)
 	if o.inlineAudit == 0 {
@@ -107,6 +110,7 @@ type Store struct {
 	wal   walFile
 
 	appender walAppender // used by the commit under way
+	logStall stallWatch
 
 	rebuilt bool   // Open computed the summary from the object records
 	audit   *audit // nil if none runs in the background
@@ -117,7 +121,9 @@ type Store struct {
 	work sync.Cond // for committers: runs are queued, deliveries wait, closing
 	room sync.Cond // for Submit and the checkpointer: a commit, a checkpoint or a flight ended
 	fly  sync.Cond // for flyers: a flight waits, closing
-	down sync.Cond // for committers: a flight has landed
+	down sync.Cond // for syncLoop: a flight has landed, closing
+
+	synced sync.Cond // for committers: flights have become durable
 
 	pgs      map[wire.PGID]*pgState
 	lru      objectLRU
@@ -140,13 +146,16 @@ type Store struct {
 	metaGrowth     metaGrowth
 	metaGeneration uint64 // rises when changes of object records have reached meta.db
 
+	flights    []*flight        // large writes that have not landed
+	aloft      int              // their bytes
+	landed     []*flight        // for the next sync
+	unsynced   *throttle.Window // flights from the start of their write to the end of their sync
+	eagerBytes int              // of eager transfers, not synced yet
+	logged     []*transfer      // were not durable when they were logged; the next commit waits for them
+	held       heldTxns
+
 	w         *journal.Writer
 	header    journal.Header // as the last checkpoint stored it
-	flights   []*flight      // large writes that have not landed, or not all before them
-	aloft     int            // bytes of those that have not
-	launched  uint64         // flights so far
-	landed    uint64         // of those, so many from the first are in the block file
-	synced    uint64         // and so many on stable storage
 	waiting   []completion   // submitted, in log order
 	ready     []completion   // to be told, in log order
 	telling   bool
@@ -212,10 +221,7 @@ func (s *Store) Fresh() bool { return s.fresh }
 
 // avail is how many blocks can still be promised. Caller holds mu.
 func (s *Store) avail() uint64 {
-	if s.reserved < s.alloc.free {
-		return s.alloc.free - s.reserved
-	}
-	return 0
+	return excess(s.alloc.free, s.reserved+s.held.spared)
 }
 
 // Counters returns what the store counted.
@@ -254,9 +260,14 @@ func (s *Store) fail(err error) {
 		s.ready = append(s.ready, c)
 	}
 	s.waiting = nil
+	for _, t := range s.held.takeAll() {
+		s.ready = append(s.ready, completion{done: t.done, err: s.failed})
+	}
 	s.work.Broadcast()
 	s.room.Broadcast()
 	s.down.Broadcast()
+	s.synced.Broadcast()
+	s.fly.Broadcast()
 }
 
 // Checkpoint brings the metadata database up to date and gives freed blocks back.
@@ -293,9 +304,11 @@ func (s *Store) Close() error {
 		return ErrClosed
 	}
 	s.closing = true
+	s.logHeld(s.held.takeAll()) // the committers end when the log is durable
 	s.work.Broadcast()
 	s.room.Broadcast()
 	s.fly.Broadcast()
+	s.down.Broadcast()
 	s.mu.Unlock()
 	close(s.stop)
 	s.wg.Wait()

@@ -9,7 +9,7 @@ import (
 )
 
 // Submit applies t at once for every later read and calls done when it is durable, never from
-// inside Submit, in the order of the log. It waits while too much is held in memory or in the
+// inside Submit, in order within its PG. It waits while too much is held in memory or in the
 // log or is on its way to the block file, until there is room; nothing that done does can be in
 // the way of that. Bytes that go straight to the block file are read after it has returned.
 func (s *Store) Submit(t *osd.Txn, done func(error)) {
@@ -27,12 +27,13 @@ func (s *Store) Submit(t *osd.Txn, done func(error)) {
 	if err == nil {
 		err = s.admit(pl)
 	}
-	avail := s.avail()
+	avail, reserved := s.avail(), s.reserved
+	var direct *transfer
 	if err == nil && pl.direct > 0 {
 		pl.extents = s.alloc.alloc(pl.extents, uint64(pl.direct))
 		if err = s.alloc.err; err == nil {
 			pl.place()
-			s.launch(pl)
+			direct = s.launch(pl)
 		}
 	}
 	if err == nil {
@@ -57,19 +58,15 @@ func (s *Store) Submit(t *osd.Txn, done func(error)) {
 	}
 	s.metaGrowth.add(t)
 	s.count.Txns++
-	s.waiting = append(s.waiting, completion{pos: s.log(pl), done: done})
-	if s.w.InFlight() == 0 {
-		s.work.Signal()
-	}
+	s.logOrHold(pl, direct, excess(reserved, s.reserved), done)
 	if s.wantsCheckpoint() {
 		s.askCheckpoint()
 	}
 }
 
 // log appends the transaction to the log and returns where it ends.
-func (s *Store) log(pl *plan) (pos journal.Pos) {
-	limit := s.o.Limits.Record
-	if pl.bytes < limit {
+func (s *Store) log(pl *plan) journal.Pos {
+	if pl.bytes < s.o.Limits.Record {
 		b := s.w.BeginSized(pl.bytes)
 		b = append(b, partFirst|partLast)
 		b = pl.encode(b)
@@ -78,8 +75,19 @@ func (s *Store) log(pl *plan) (pos journal.Pos) {
 		}
 		return s.w.Commit(b)
 	}
+	return s.logRecord(pl.record())
+}
+
+// record encodes the transaction into a buffer of its own.
+func (pl *plan) record() []byte {
 	rec := pl.encode(make([]byte, 0, pl.bytes))
 	must.Holdf(len(rec) < pl.bytes, "log record of %d bytes, estimated %d", len(rec), pl.bytes)
+	return rec
+}
+
+// logRecord is log for an encoded transaction of any size.
+func (s *Store) logRecord(rec []byte) (pos journal.Pos) {
+	limit := s.o.Limits.Record
 	part := byte(partFirst)
 	for len(rec) > 0 {
 		n := min(len(rec), limit-1)
@@ -122,7 +130,7 @@ func (s *Store) admit(pl *plan) error {
 			s.room.Wait()
 			continue
 		}
-		if s.logBytes(pl) > s.wal.ring.Room(s.header.Expire.Pos, s.w.End(), s.o.Limits) ||
+		if s.logBytes(pl) > s.logRoom() ||
 			(s.dirtyBufs+len(s.frozen)) > 0 && (s.dirtyBufs+len(s.frozen)+pl.small)*BlockBytes > s.o.DirtyBytes ||
 			s.dirtyKeys > 4*s.dirtyKeyLimit() {
 			s.askCheckpoint()
@@ -137,7 +145,7 @@ func (s *Store) admit(pl *plan) error {
 		if s.avail() >= need+keep {
 			return nil
 		}
-		if s.nfreed == 0 && s.dirtyBufs == 0 && !s.ckptBusy && s.ahead == 0 {
+		if s.nfreed == 0 && s.dirtyBufs == 0 && !s.ckptBusy && s.ahead == 0 && s.held.spared == 0 {
 			return fmt.Errorf("%w: pg %v: %d blocks wanted, %d of %d left", ErrNoSpace, pl.t.PG, need, s.avail(), s.alloc.total-1)
 		}
 		s.askCheckpoint() // brings back what was freed, and what buffers replace
@@ -150,7 +158,7 @@ func (s *Store) wantsCheckpoint() bool {
 	if s.ckptBusy || s.ckptWant {
 		return false
 	}
-	room := s.wal.ring.Room(s.header.Expire.Pos, s.w.End(), s.o.Limits)
+	room := s.logRoom()
 	return s.dirtyBufs*BlockBytes > s.o.DirtyBytes/2 || s.dirtyKeys > s.dirtyKeyLimit() ||
 		room < (s.wal.ring.Size-int64(s.o.Limits.Window()))/2 ||
 		s.nfreed > s.alloc.total/8 || s.alloc.cached > 2*maxCachedGroups || s.spaceWantsCheckpoint()
