@@ -355,6 +355,7 @@ func init() {
 		"df":           (*Leader).showPoolUsage,
 		"osd df":       (*Leader).showDF,
 		"osd dump":     (*Leader).showOSDs,
+		"suspects":     (*Leader).showSuspects,
 		"osd notes":    (*Leader).showNotes,
 		"config ls":    (*Leader).showSettings,
 		"pg dump":      (*Leader).showPGs,

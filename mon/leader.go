@@ -3,10 +3,10 @@ package mon
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,7 +19,7 @@ type Settings struct {
 	Cold        int64 // rule M5: how long a new leader drops nobody, unless it hears of all before
 	OutAfter    int64 // down for so long: its share goes to others
 	FlapWindow  int64 // boots are counted over so long …
-	FlapBoots   int   // … of one life, and after so many it is kept down for half as long; 0: never
+	FlapBoots   int   // … of one life, and after so many it is put on probation; 0: nobody ever is
 	BalanceWait int64 // between looks of the balancer at a cluster at rest; 0: it is off
 	MDSLease    int64 // G: a rank without beacon for so long is failed
 	CreateWait  int64 // PGs are made below full size after this
@@ -32,9 +32,6 @@ type Settings struct {
 }
 
 const second = int64(1e9)
-
-// flapAsk is how often an OSD that is kept down asks again: it may be needed earlier.
-const flapAsk = 5 * second
 
 // Defaults are the settings of a cluster that says nothing else.
 func Defaults() Settings {
@@ -78,6 +75,7 @@ type Effects struct {
 	Propose []Proposal
 	Send    []Send
 	Verify  uint64 // not 0: confirm the leadership now, then say Verified with this number
+	Yield   string // not empty: let another monitor lead, if one can, for this reason
 }
 
 // Proposal is a change for raft; the shell answers Committed with its ID, in raft's order.
@@ -118,6 +116,7 @@ type Leader struct {
 
 	unixTime int64 // see SetUnixTime
 
+	judge   *triage.Judge
 	index   pgIndex
 	batcher batcher
 	rates   rateShares
@@ -141,6 +140,7 @@ func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
 	l := &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
 		index: newPGIndex(), batcher: newBatcher(), rates: rateShares{pools: map[wire.RateSubject]*ratePools{}},
 		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), pgStats: map[wire.PGID]wire.PGStat{}}
+	l.judge = triage.New(&triageView{leader: l}, set.triage(), now)
 	l.pgs() // this visits all PGs, which no step should
 	return l
 }
@@ -155,6 +155,8 @@ func (l *Leader) Step(now int64, ev Event) Effects {
 	switch ev := ev.(type) {
 	case Tick:
 		l.index.survey()
+		l.judge.Decide(l.now)
+		l.eff.Yield = l.judge.Yield(l.now)
 		l.decide()
 		l.decideSlow()
 	case Message:
@@ -262,9 +264,8 @@ func (l *Leader) message(ev Message) {
 			l.send(ev.From, ev.Tid, no)
 			return
 		}
-		if wait := l.flapping(m); wait > 0 {
-			l.send(ev.From, ev.Tid, &wire.OSDBooted{Errno: EAGAIN, WaitMs: uint32(min(wait, flapAsk) / 1e6), Epoch: l.state.OSD.Epoch,
-				Text: fmt.Sprintf("osd.%d went up and down %d times in %d s: kept down for %d s more", m.ID, l.set.FlapBoots, l.set.FlapWindow/second, wait/second)})
+		if no := l.refuseSick(m, ev.Level); no != nil {
+			l.send(ev.From, ev.Tid, no)
 			return
 		}
 		l.heard(m.ID, m.Instance, ev.From)
@@ -293,6 +294,8 @@ func (l *Leader) message(ev Message) {
 		if life := l.osds[m.ID]; life != nil && life.instance == m.Instance {
 			life.level = ev.Level
 		}
+	case *wire.ProbeReport:
+		l.probeReport(ev, m)
 	case *wire.OSDFailure:
 		l.report(m, ev.Peer)
 	case *wire.PGCAS:
@@ -330,8 +333,8 @@ func (l *Leader) message(ev Message) {
 	}
 }
 
-// cas passes an OSD's proposal on. Only the cold start is judged here, for only the leader
-// knows of it.
+// cas passes an OSD's proposal on. Only the cold start and silent members are judged here, for only
+// the leader knows of them.
 func (l *Leader) cas(ev Message, m *wire.PGCAS) {
 	reply := func(s State, err error) wire.Message {
 		errno, text := errnoOf(err)
@@ -339,6 +342,10 @@ func (l *Leader) cas(ev Message, m *wire.PGCAS) {
 	}
 	if len(m.DropMembers) > 0 && l.isCold() {
 		l.send(ev.From, ev.Tid, reply(l.state, refuse(EAGAIN, "pg %v: the monitor has just started, nobody is dropped yet (M5)", m.PG)))
+		return
+	}
+	if err := l.refuseDrop(m); err != nil {
+		l.send(ev.From, ev.Tid, reply(l.state, err))
 		return
 	}
 	change := &PGCAS{PGCAS: *m}

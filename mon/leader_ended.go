@@ -37,7 +37,7 @@ func (l *Leader) mayReturn(mb clustermap.Member) bool {
 	o, known := l.state.OSD.OSDs[mb.ID]
 	life := l.osds[mb.ID]
 	switch {
-	case !known || o.UUID != mb.UUID:
+	case !known || o.UUID != mb.UUID || l.quarantined(o):
 		return false
 	case life == nil || life.downAt == 0:
 		return true

@@ -12,7 +12,7 @@ import (
 func (l *Leader) chooseFollowed(d *mdsLife, m *wire.MDSBeacon) {
 	w, fs := &l.mdss, l.state.FS
 	_, _, holds := fs.Holder(m.Instance)
-	d.follows, d.canFollow = 0, m.CanFollow && !holds
+	d.follows, d.canFollow = 0, m.CanFollow && !holds && l.judge.Quarantined(m.Instance, m.Addr) == ""
 	if !d.canFollow {
 		return
 	}
@@ -40,7 +40,7 @@ func (w *mdsWatch) follower(fs *clustermap.FSMap, r wire.Rank) *mdsLife {
 func (l *Leader) preferFollower(r wire.Rank, heir clustermap.DaemonInfo) clustermap.DaemonInfo {
 	w := &l.mdss
 	d := w.follower(l.state.FS, r)
-	if d == nil || w.decided[d.info.Instance] != "" || l.assigning(d.info.Instance) ||
+	if d == nil || w.decided[d.info.Instance] != "" || l.assigning(d.info.Instance) || l.suspected(d.info) ||
 		l.now-d.heardAt > l.set.MDSLease/2 || d.format < max(w.formats[r], w.oldestFormat(l.state.FS)) {
 		return heir
 	}

@@ -262,7 +262,8 @@ func (l *Leader) decideRank(r wire.Rank, in clustermap.RankInfo) {
 		if d := w.find(holder); d != nil {
 			heardAt = max(heardAt, d.heardAt)
 		}
-		if l.now-heardAt < l.set.MDSLease {
+		silent := l.now-heardAt >= l.set.MDSLease && !l.judge.InDoubt(l.now)
+		if !silent && !l.mustLeave(in.Daemon, heir) {
 			return
 		}
 		if heir != nil {
@@ -291,6 +292,7 @@ func (l *Leader) assign(key string, r wire.Rank, d clustermap.DaemonInfo, old wi
 
 // heir is who should have the rank next: the newest life of the holder's own name, else a daemon
 // on another server, on the one with the fewest ranks, that follows no rank, and that waits longest.
+// A daemon on a sick server comes last.
 func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo, format uint32) *mdsLife {
 	var first *mdsLife
 	var ranks map[string]int
@@ -302,6 +304,9 @@ func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo, format uint32) 
 		if !holder.Instance.IsZero() && d.info.Host() == holder.Host() { // it may have failed too
 			n += 4 * wire.MaxRanks
 		}
+		if l.suspected(d.info) {
+			n += 8 * wire.MaxRanks
+		}
 		return n
 	}
 	for _, d := range slices.Backward(w.daemons) {
@@ -309,7 +314,7 @@ func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo, format uint32) 
 		if _, _, holds := l.state.FS.Holder(i); holds || w.decided[i] != "" || l.assigning(i) || d.format < format {
 			continue
 		}
-		if d.info.Name == holder.Name {
+		if d.info.Name == holder.Name && !l.suspected(d.info) {
 			return d
 		}
 		if first == nil || cost(d) <= cost(first) {

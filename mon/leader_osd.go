@@ -17,20 +17,16 @@ type osdLife struct {
 	heardAt  int64 // 0: never under this leader
 	brokenAt int64 // its connection ended then; 0: it stands
 	downAt   int64 // first seen down in the map; 0: up
-	reports  map[wire.OSDID]int64
-	refused  bool
 	total    uint64
 	used     uint64
-	gone     uint64  // objects of removed pools that it has
-	boots    []int64 // of one life after it was marked down, within FlapWindow
-	heldAt   int64   // kept down since; 0: not
+	gone     uint64 // objects of removed pools that it has
 	rival    rival
 }
 
 func (l *Leader) life(id wire.OSDID) *osdLife {
 	o := l.osds[id]
 	if o == nil {
-		o = &osdLife{reports: map[wire.OSDID]int64{}}
+		o = &osdLife{}
 		l.osds[id] = o
 	}
 	return o
@@ -39,12 +35,7 @@ func (l *Leader) life(id wire.OSDID) *osdLife {
 // heard notes a sign of life.
 func (l *Leader) heard(id wire.OSDID, i wire.Instance, from ConnID) {
 	o := l.life(id)
-	if o.instance != i {
-		o.instance = i
-		clear(o.reports)
-		o.refused = false
-		o.boots, o.heldAt = nil, 0
-	}
+	o.instance = i
 	o.conn, o.heardAt, o.brokenAt = from, max(l.now, 1), 0
 }
 
@@ -53,6 +44,7 @@ func (l *Leader) stats(m *wire.OSDStats, from ConnID) {
 		return // not booted yet, or a life that is over
 	}
 	l.heard(m.ID, m.Instance, from)
+	l.judge.Heard(l.now, m.Instance, l.state.OSD.OSDs[m.ID].Addr)
 	o := l.life(m.ID)
 	o.total, o.used, o.gone = m.Total, m.Used, m.Gone
 	for _, s := range m.PGs {
@@ -73,60 +65,32 @@ func (l *Leader) report(m *wire.OSDFailure, peer wire.Instance) {
 	if !ok || !known || !r.Up || r.Instance != peer || !t.Up || t.Instance != m.Instance || m.Reporter == m.Target {
 		return
 	}
-	o := l.life(m.Target)
-	if m.Alive {
-		delete(o.reports, m.Reporter)
-		return
+	l.judge.Heard(l.now, peer, r.Addr)
+	l.judge.Complain(l.now, peer, m)
+	if m.Refused {
+		l.decideDown()
 	}
-	o.reports[m.Reporter] = l.now
-	o.refused = o.refused || m.Refused
-	l.decideDown()
 }
 
-// decideDown marks down who is silent, or reported by two peers (by one, when no second one
-// is up), or whose host refuses connections to it.
+// decideDown marks down the OSDs that are dead or quarantined.
 func (l *Leader) decideDown() {
 	m := l.state.OSD
-	up := 0
-	for _, o := range m.OSDs {
-		if o.Up {
-			up++
-		}
-	}
+	missed := l.judge.Missed()
+	inDoubt := l.judge.InDoubt(l.now)
 	for _, id := range m.OSDIDs() {
 		o, life := m.OSDs[id], l.life(id)
 		if !o.Up {
 			if life.downAt == 0 {
 				life.downAt = max(l.now, 1)
+				l.judge.MarkedDown(o.Instance)
 			}
-			clear(life.reports)
-			life.refused = false
 			continue
 		}
 		life.downAt = 0
 		if life.instance != o.Instance && !life.instance.IsZero() {
 			continue // its next life is booting
 		}
-		reports := 0
-		for r, at := range life.reports {
-			if l.now-at <= l.set.ReportAge && m.OSDs[r].Up {
-				reports++
-			}
-		}
-		reason := ""
-		switch {
-		case m.InstanceEnded(o.Instance):
-			reason = "its process ended"
-		case life.refused && reports > 0:
-			reason = "connection refused"
-		case reports >= min(2, max(up-1, 1)):
-			reason = fmt.Sprintf("reported by %d", reports)
-		case life.brokenAt != 0 && l.now-life.brokenAt >= l.set.OSDBroken:
-			reason = "connection to the monitor ended"
-		case l.now-max(life.heardAt, l.since) >= l.set.OSDSilence:
-			reason = "silent"
-		}
-		if reason != "" {
+		if reason := l.downReason(o, life, missed[o.Instance], inDoubt); reason != "" {
 			l.decideOnce(fmt.Sprintf("down osd.%d", id), &OSDDown{ID: id, Instance: o.Instance, Reason: reason})
 		}
 	}
@@ -181,7 +145,7 @@ func (l *Leader) decideOut() {
 	onHold := l.heldOSDs()
 	for _, id := range m.OSDIDs() {
 		o, life := m.OSDs[id], l.osds[id]
-		if life != nil && life.heardAt > life.downAt && l.now-life.heardAt < l.set.OSDSilence {
+		if life != nil && life.heardAt > life.downAt && l.now-life.heardAt < l.set.OSDSilence && !l.quarantined(o) {
 			continue // its boot is under way: this would come after it, and nothing would take it back
 		}
 		if !o.Up && o.In && life != nil && life.downAt != 0 && l.now-life.downAt >= l.set.OutAfter && !slices.Contains(onHold, id) {
@@ -243,34 +207,4 @@ func (l *Leader) decideUsage() {
 		maps.DeleteFunc(l.pgStats, func(pg wire.PGID, _ wire.PGStat) bool { _, is := l.state.OSD.PGs[pg]; return !is })
 	}
 	l.recordUsage()
-}
-
-// flapping says for how long a living OSD that was marked down and came back too often is
-// still kept down: its network or disk is ill, and each of its boots is a new interval, a
-// pause, of all its PGs. A process that was started again is a new life and no flap. Nobody is
-// kept down while another OSD is down too: then it is needed, or the illness is not its own.
-func (l *Leader) flapping(m *wire.OSDBoot) int64 {
-	o, known := l.state.OSD.OSDs[m.ID]
-	if l.set.FlapBoots == 0 || !known || o.Up || o.Instance != m.Instance {
-		return 0
-	}
-	for id, other := range l.state.OSD.OSDs {
-		if id != m.ID && other.In && !other.Up {
-			return 0
-		}
-	}
-	life := l.life(m.ID)
-	if life.heldAt != 0 {
-		if left := life.heldAt + l.set.FlapWindow/2 - l.now; left > 0 {
-			return left
-		}
-		life.heldAt, life.boots = 0, nil
-	}
-	life.boots = slices.DeleteFunc(life.boots, func(at int64) bool { return l.now-at > l.set.FlapWindow })
-	if len(life.boots) < l.set.FlapBoots {
-		life.boots = append(life.boots, l.now)
-		return 0
-	}
-	life.heldAt = max(l.now, 1)
-	return l.set.FlapWindow / 2
 }

@@ -184,22 +184,38 @@ func TestOSDThatIsBackInTimeIsNotDropped(t *testing.T) {
 	}
 }
 
-func TestReportsOfTwoPeersCountAndThoseOfTheDeadDoNot(t *testing.T) {
+func TestAReportCountsOnceTheMonitorMissesTheOSDToo(t *testing.T) {
 	g := running(t)
 	say := func(from int, refused bool, life int) {
 		g.step(Message{From: ConnID(100 + from), Peer: inst(wire.KindOSD, from, life), Msg: &wire.OSDFailure{Reporter: wire.OSDID(from), Target: 2, Instance: inst(wire.KindOSD, 2, 1), Refused: refused}})
 	}
-	say(0, false, 1)
+	g.pass(3*second, 0, 1)
 	say(1, false, 9) // another life of osd.1
+	g.step(Tick{})
 	if !g.s.OSD.OSDs[2].Up {
-		t.Fatal("one report is enough?")
+		t.Fatal("the report of an earlier instance counts")
 	}
 	say(1, false, 1)
+	g.step(Tick{})
 	if g.s.OSD.OSDs[2].Up {
-		t.Fatal("two reports are not")
+		t.Fatal("neither a peer nor the monitor hears it, and it is up")
+	}
+	g = running(t)
+	for range 4 { // OSDs of 0.4.0 do not probe, so their reports decide
+		say(0, false, 1)
+		say(1, false, 1)
+		g.pass(second, 0, 1, 2)
+	}
+	if g.s.OSD.OSDs[2].Up {
+		t.Fatal("no peer hears it, and it is up")
 	}
 	g = running(t)
 	say(0, true, 1)
+	if !g.s.OSD.OSDs[2].Up {
+		t.Fatal("the reporter's own firewall may have refused the connection")
+	}
+	g.step(Gone{From: 102})
+	g.step(Tick{})
 	if g.s.OSD.OSDs[2].Up {
 		t.Fatal("its port is closed: it is gone")
 	}

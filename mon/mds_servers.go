@@ -133,7 +133,7 @@ func (l *Leader) shouldYield(r wire.Rank) bool {
 			continue
 		}
 		heir := l.mdss.heir(l, in.Daemon, max(l.mdss.formats[other], l.mdss.oldestFormat(fs)))
-		if heir != nil && ranks[l.preferFollower(other, heir.info).Host()]+2 <= ranks[in.Daemon.Host()] {
+		if heir != nil && !l.suspected(heir.info) && ranks[l.preferFollower(other, heir.info).Host()]+2 <= ranks[in.Daemon.Host()] {
 			chosen = other // the highest: every mount needs rank 0
 		}
 	}

@@ -163,58 +163,6 @@ func TestBalancerBringsEveryOSDNearTheMean(t *testing.T) {
 	}
 }
 
-// A living OSD that is marked down again and again is kept down after a while; one that was
-// started again is not.
-func TestFlappingOSDIsKeptDown(t *testing.T) {
-	set := Defaults()
-	set.FlapBoots = 3
-	l := NewLeader(set, 0, newWorld(t, 4).s, true)
-	m := bootOf(0, 1, 1).OSDBoot
-	now := int64(0)
-	for range 3 {
-		now += 10 * second
-		if wait := l.flapping(&m); wait != 0 {
-			t.Fatalf("an OSD that is up flaps for %d", wait)
-		}
-		next, err := l.state.Apply(&OSDDown{ID: 0, Instance: m.Instance})
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.state, l.now = next, now
-		if wait := l.flapping(&m); wait != 0 {
-			t.Fatalf("kept down too early: %d", wait)
-		}
-		if l.state, err = l.state.Apply(&OSDBoot{OSDBoot: m}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	next, err := l.state.Apply(&OSDDown{ID: 0, Instance: m.Instance})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.state = next
-	if l.flapping(&m) != set.FlapWindow/2 {
-		t.Fatal("it may flap on")
-	}
-	needed, err := l.state.Apply(&OSDDown{ID: 1, Instance: l.state.OSD.OSDs[1].Instance})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.state, needed = needed, l.state
-	if l.flapping(&m) != 0 {
-		t.Fatal("kept down while another one is down")
-	}
-	l.state = needed
-	again := bootOf(0, 1, 2).OSDBoot
-	if l.flapping(&again) != 0 {
-		t.Fatal("a new life is kept down")
-	}
-	l.now += set.FlapWindow
-	if l.flapping(&m) != 0 {
-		t.Fatal("kept down for ever")
-	}
-}
-
 // No plan of the balancer ever makes a PG less safe, nor does one that was right and is overtaken
 // by what happens to the cluster: OSDs are moved to other hosts, weighted anew, put out and in,
 // boot elsewhere. As many replicas stand apart as would without any exception.

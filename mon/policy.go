@@ -169,10 +169,7 @@ func locationOfBucket(m *crush.Map, name string) (crush.Location, bool) {
 // oneDomainDown is an exception to rule M5: all OSDs that are down share a rack or zone, and no pool
 // puts two replicas there.
 func (s State) oneDomainDown() bool {
-	narrowest := crush.Root
-	for id := range s.OSD.Pools {
-		narrowest = min(narrowest, s.OSD.RuleOf(id).Domain())
-	}
+	narrowest := narrowestDomain(s.OSD)
 	if narrowest <= crush.Host || narrowest == crush.Root {
 		return false
 	}
@@ -187,4 +184,13 @@ func (s State) oneDomainDown() bool {
 		}
 	}
 	return len(down) == 1 && !down[0] && len(all) > 1
+}
+
+// narrowestDomain is the largest kind of failure domain whose loss every pool survives.
+func narrowestDomain(m *clustermap.OSDMap) crush.Type {
+	narrowest := crush.Root
+	for id := range m.Pools {
+		narrowest = min(narrowest, m.RuleOf(id).Domain())
+	}
+	return narrowest
 }

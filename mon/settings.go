@@ -54,4 +54,7 @@ func (l *Leader) editSetting(args []string) (Change, error) {
 func (l *Leader) showSettings() any { return append([]wire.Setting{}, l.state.Settings.All()...) }
 
 // Tune replaces the leader's settings. Waits that have begun are measured against the new times.
-func (l *Leader) Tune(set Settings) { l.set = set }
+func (l *Leader) Tune(set Settings) {
+	l.set = set
+	l.judge.Tune(set.triage())
+}

@@ -21,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/internal/shell/access"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
+	"github.com/capstan-fs/capstan/internal/shell/netprobe"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -199,12 +200,16 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.obj = objecter.New(objecter.Config{Net: cfg.Net, Maps: d.mon, Self: d.self, Log: cfg.Log})
 	d.obj.SetSlow(d.cfg.Slow, d.slowObjectOp)
 	d.writer = &retryingWriter{submit: d.obj.Submit, pause: d.awaitSpace, lost: func(err error) { go d.lost(err) }}
-	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: access.NewGuard(wire.KindMDS, cfg.Log).WithTickets(cfg.Net).Screen})
+	d.srv = msgr.ServeWith(l, d.self, netprobe.Accept(cfg.Admin.Accept(d.accept)),
+		msgr.Options{Log: cfg.Log, Features: wire.FeatureProbe, Screen: access.NewGuard(wire.KindMDS, cfg.Log).WithTickets(cfg.Net).Screen})
 	d.mon.OnMaps(d.onMaps)
 	d.wg.Add(3)
 	go d.follow()
 	go d.beacons()
 	go d.slowLoop()
+	d.wg.Go(func() {
+		netprobe.Run(d.ctx, netprobe.Config{Net: cfg.Net, Self: d.self, Name: "mds." + cfg.Name, Monitors: d.mon})
+	})
 	d.log.Info().Str("addr", d.self.Addr).Stringer("instance", d.self.Instance).Msg("mds started")
 	return d, nil
 }

@@ -14,7 +14,8 @@ import (
 // witnessTransport records when each peer last accepted this monitor as its leader.
 type witnessTransport struct {
 	*raft.NetworkTransport
-	answered chan struct{}
+	answered   chan struct{}
+	abstention abstention
 
 	mu   sync.Mutex
 	last map[raft.ServerID]witness
@@ -32,6 +33,9 @@ func newWitnessTransport(t *raft.NetworkTransport) *witnessTransport {
 
 // AppendEntries implements raft.Transport.
 func (t *witnessTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !t.abstention.mayLead(req.Term) {
+		return errYielded
+	}
 	w := witness{req.Term, time.Now()}
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
 	if err == nil && resp.Term <= w.term {

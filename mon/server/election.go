@@ -62,6 +62,9 @@ func (d *Daemon) HandOver() error {
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *witnessTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if !t.abstention.mayStand() {
+		return errYielded
+	}
 	return pastStaleStreams(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 }
 

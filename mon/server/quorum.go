@@ -64,6 +64,8 @@ func (d *Daemon) begin() error {
 	for _, loop := range []func(){d.watchLeadership, d.watchLeader, d.proposer, d.verifier, d.pusher, d.followServers, d.ticker, d.eventWriter, d.watchFollowers} {
 		d.loop(loop)
 	}
+	d.loop(d.watchFitness)
+	d.loop(func() { d.disk.Run(d.ctx, d.cfg.Dir, "", d.log) })
 	d.joining.Store(!d.votes()) // also one that was stopped before it voted
 	d.loop(d.watchQuorum)
 	return nil
@@ -198,6 +200,7 @@ func (d *Daemon) standing() *wire.MonStanding {
 		return s
 	}
 	s.Member = d.member
+	s.DiskWaitMs = uint32(d.diskDelay().Milliseconds())
 	// The entry after the first, which is the first configuration, is a leader's: somebody may
 	// have been told something.
 	s.Made = s.Made || r.LastIndex() > 1

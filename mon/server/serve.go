@@ -149,6 +149,12 @@ func (d *Daemon) step(ev mon.Event) {
 	if len(eff.Propose) > 0 {
 		poke(d.queued)
 	}
+	if eff.Yield != "" {
+		select {
+		case d.unfit <- eff.Yield:
+		default:
+		}
+	}
 	if eff.Verify != 0 {
 		d.job = verifyJob{d.term, d.raftTerm, eff.Verify} // the core asks for one at a time; one of an earlier term is moot
 		poke(d.verify)

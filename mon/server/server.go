@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/diskprobe"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
 	"github.com/capstan-fs/capstan/internal/shell/access"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
@@ -151,6 +152,9 @@ type Daemon struct {
 	clock    listeningClock
 
 	events eventQueue
+
+	disk  diskprobe.Probe
+	unfit chan string // why the core wants another monitor to lead; unbuffered, since it repeats that
 }
 
 // Start starts a monitor and returns when it listens; ctx bounds only that. Whether it leads
@@ -163,7 +167,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, wrap(err)
 	}
-	d := &Daemon{log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1),
+	d := &Daemon{log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1), unfit: make(chan string),
 		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
 	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Dir: cfg.Dir, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime,
 		AdmitServer: cfg.AdmitServer, Log: cfg.Log})
@@ -332,6 +336,7 @@ func (d *Daemon) takeOffice() error {
 	now, settings := d.now(), d.cfg.Settings
 	d.mu.Unlock()
 	leader := mon.NewLeader(settings, now, d.fsm.now(), fresh) // it indexes all PGs
+	leader.SetAddr(d.info().Addr)
 	d.mu.Lock()
 	d.term++
 	d.raftTerm, d.leader = raftTerm, leader

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -47,6 +48,7 @@ type streams struct {
 	net     msgr.Network
 	self    raft.ServerAddress
 	cluster wire.UUID
+	stuck   func() bool // Raft cannot answer for now; may be nil
 
 	served sync.WaitGroup // streams that raft's transport still reads
 	mu     sync.Mutex
@@ -158,6 +160,9 @@ func (g *greeted) Close() error {
 }
 
 func (g *greeted) greet() error {
+	if g.of.stuck != nil && g.of.stuck() {
+		return errors.New("the disk of this monitor hangs")
+	}
 	if err := g.SetReadDeadline(time.Now().Add(prefaceTimeout)); err != nil {
 		return err
 	}

@@ -16,12 +16,16 @@ import (
 
 // boot announces this life (R2) and waits for the answer.
 func (d *Daemon) boot(ctx context.Context) error {
+	var loggedAt time.Time
 	for {
 		wait, err := d.bootOnce(ctx)
 		if wait == 0 {
 			return err
 		}
-		d.log.Warn().Err(err).Dur("wait", wait).Msg("kept down")
+		if time.Since(loggedAt) >= time.Minute {
+			loggedAt = time.Now()
+			d.log.Warn().Err(err).Dur("wait", wait).Msg("kept down")
+		}
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -138,6 +142,9 @@ func (d *Daemon) reportFailure(id wire.OSDID) {
 		return
 	}
 	p := d.peers[id]
+	if p != nil && p.conn != nil && p.conn.Stalled() {
+		p.conn.Close() // a stream from another port may take another way through the switches
+	}
 	m := &wire.OSDFailure{Reporter: d.cfg.ID, Target: id, Instance: o.Instance, SilentMs: 4000, Refused: p != nil && p.refused}
 	go d.mon.Send(m)
 }

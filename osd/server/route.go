@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/shell/netprobe"
+	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
@@ -13,15 +15,18 @@ import (
 
 const (
 	routeDialTimeout = 3 * time.Second
-	minRoutePause    = 2 * time.Second // between attempts
-	maxRoutePause    = time.Minute     // for a route that keeps failing soon after it was made
+	minRoutePause    = 2 * time.Second  // between attempts
+	maxRoutePause    = 45 * time.Second // for a route that keeps failing soon after it was made
 
 	// probeBytes fills packets of any MTU, so that a switch which drops jumbo frames fails the probe.
 	probeBytes = 64 << 10
+	// retryProbes is how many of them a route must carry after a failure, so that a loss shows.
+	retryProbes = 16
 )
 
 var (
 	errStalled    = errors.New("it acknowledges nothing")
+	errLossy      = errors.New("it loses packets")
 	errPeerFailed = errors.New("it cannot reach this OSD")
 )
 
@@ -34,6 +39,7 @@ type route struct {
 	madeAt  time.Time
 	retryAt time.Time
 	pause   time.Duration
+	history *netprobe.History // of conn; only checkRoutes uses what it points to
 }
 
 // routeAddr returns the address to dial, or "" unless both OSDs are on the replication network.
@@ -100,22 +106,28 @@ func (p *peerLine) noteRouteError(err error) {
 	p.route.err = err
 }
 
-// checkRoutes dials the routes that are missing, and gives up those that have stalled.
+// checkRoutes dials the routes that are missing, and gives up those that have stalled or lose packets.
 func (d *Daemon) checkRoutes() {
-	conns := map[*peerLine]*msgr.Conn{}
+	open := map[*peerLine]route{}
 	d.mu.Lock()
 	for _, p := range d.peers {
 		if r := &p.route; r.conn != nil {
-			conns[p] = r.conn
+			open[p] = *r
 		} else if addr := p.routeAddr(); addr != "" && !r.dialing && !d.closed && d.m.OSDs[p.id].Up && time.Now().After(r.retryAt) {
 			r.dialing = true
-			d.wg.Go(func() { p.dialRoute(addr) })
+			probes := 1
+			if r.err != nil {
+				probes = retryProbes
+			}
+			d.wg.Go(func() { p.dialRoute(addr, probes) })
 		}
 	}
 	d.mu.Unlock()
-	for p, c := range conns {
-		if c.Stalled() {
-			p.routeEnded(c, errStalled)
+	for p, r := range open {
+		if r.conn.Stalled() {
+			p.routeEnded(r.conn, errStalled)
+		} else if r.history.Add(r.conn, 0) && triage.Lossy(r.history.State()) {
+			p.routeEnded(r.conn, errLossy)
 		}
 	}
 }
@@ -128,9 +140,9 @@ func (p *peerLine) routeEnded(c *msgr.Conn, cause error) {
 	})
 }
 
-func (p *peerLine) dialRoute(addr string) {
+func (p *peerLine) dialRoute(addr string, probes int) {
 	d := p.d
-	c, err := p.probeRoute(addr)
+	c, err := p.probeRoute(addr, probes)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	r := &p.route
@@ -141,6 +153,7 @@ func (p *peerLine) dialRoute(addr string) {
 			d.log.Info().Int32("peer", int32(p.id)).Str("addr", addr).Msg("the replication network works again")
 		}
 		r.conn, r.err, r.madeAt = c, nil, time.Now()
+		r.history = &netprobe.History{}
 	case current:
 		r.retryAt = time.Now().Add(minRoutePause)
 		p.noteRouteError(err)
@@ -149,8 +162,8 @@ func (p *peerLine) dialRoute(addr string) {
 	}
 }
 
-// probeRoute returns a connection to the peer that has carried a large message.
-func (p *peerLine) probeRoute(addr string) (*msgr.Conn, error) {
+// probeRoute returns a connection to the peer that has carried some large messages.
+func (p *peerLine) probeRoute(addr string, probes int) (*msgr.Conn, error) {
 	d := p.d
 	ctx, cancel := context.WithTimeout(d.ctx, routeDialTimeout)
 	defer cancel()
@@ -161,16 +174,32 @@ func (p *peerLine) probeRoute(addr string) (*msgr.Conn, error) {
 	}
 	if c.Peer().Instance != p.inst {
 		err = fmt.Errorf("%v answers there", c.Peer().Instance)
-	} else if err = c.SendNow(0, &wire.OSDRoute{}, make([]byte, probeBytes)); err == nil {
-		select {
-		case <-h.echoed:
-			return c, nil
-		case <-ctx.Done():
-			err = errors.New("a large message got no answer: check the MTU")
-		}
+	} else if err = h.probe(ctx, c, probes); err == nil {
+		return c, nil
 	}
 	c.Close()
 	return nil, err
+}
+
+func (h *routeHandler) probe(ctx context.Context, c *msgr.Conn, probes int) error {
+	var history netprobe.History
+	for range probes {
+		if err := c.SendNow(0, &wire.OSDRoute{}, make([]byte, probeBytes)); err != nil {
+			return err
+		}
+		select {
+		case <-h.echoed:
+		case <-ctx.Done():
+			if history.State().Losses > 0 {
+				return errLossy
+			}
+			return errors.New("a large message got no answer: check the MTU")
+		}
+		if history.Add(c, 0) && triage.Lossy(history.State()) {
+			return errLossy
+		}
+	}
+	return nil
 }
 
 // routeHandler implements msgr.Handler. Only the probe's echo comes back on a route.

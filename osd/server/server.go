@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/access"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
+	"github.com/capstan-fs/capstan/internal/shell/netprobe"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/osd"
@@ -158,7 +159,8 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log).WithTickets(cfg.Net), lineOptions(cfg.Log)
 	opt.Screen = guard.Screen
 	d.repl = replNet{peers: map[wire.OSDID]peerAddr{}, changed: make(chan struct{}, 1), options: opt}
-	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), opt)
+	opt.Features |= wire.FeatureProbe
+	d.srv = msgr.ServeWith(l, d.self, netprobe.Accept(cfg.Admin.Accept(d.accept)), opt)
 	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log}); err != nil {
 		return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)
 	}
@@ -173,6 +175,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	go d.ticks()
 	go d.boots()
 	d.wg.Go(d.watchReplNet)
+	d.startProbes()
 	if err = d.boot(ctx); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,85 @@
+package netprobe
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// leader keeps the last report, and answers with a plan.
+type leader struct {
+	report atomic.Pointer[wire.ProbeReport]
+	plan   atomic.Pointer[wire.ProbePlan]
+}
+
+func (l *leader) Call(_ context.Context, m wire.Message) (wire.Message, error) {
+	l.report.Store(m.(*wire.ProbeReport))
+	return l.plan.Load(), nil
+}
+
+func (l *leader) linksAfter(d time.Duration) []wire.LinkState {
+	time.Sleep(d)
+	synctest.Wait()
+	return l.report.Load().Links
+}
+
+func TestAPeerIsSilentUnlessThatInstanceAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := msgr.NewMemory()
+		peer := wire.ProbeTarget{Instance: wire.Instance{Kind: wire.KindOSD, Nonce: 1}, Addr: "mem:osd"}
+		serve := func(i wire.Instance) *msgr.Server {
+			listener, err := network.Listen(peer.Addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			refuse := func(*msgr.Conn) msgr.Handler { return nil }
+			return msgr.ServeWith(listener, msgr.Peer{Instance: i}, Accept(refuse), msgr.Options{Features: wire.FeatureProbe})
+		}
+		l := &leader{}
+		l.plan.Store(&wire.ProbePlan{Targets: []wire.ProbeTarget{peer}})
+		go Run(t.Context(), Config{Net: network, Monitors: l})
+
+		stranger := serve(wire.Instance{Kind: wire.KindOSD, Nonce: 2})
+		if links := l.linksAfter(5 * time.Second); len(links) != 1 || links[0].SilentMs != 5000 {
+			t.Errorf("with another instance at the address: %+v", links)
+		}
+		stranger.Close()
+		defer serve(peer.Instance).Close()
+		if links := l.linksAfter(2 * connectionLasts); len(links) != 1 || links[0].SilentMs != 0 {
+			t.Errorf("while it answers: %+v", links)
+		}
+		l.plan.Store(&wire.ProbePlan{})
+		if links := l.linksAfter(3 * time.Second); len(links) != 1 {
+			t.Error("the first plans of a new leader end the probes")
+		}
+		if links := l.linksAfter(3 * time.Second); len(links) != 0 {
+			t.Errorf("it is probed without a plan: %+v", links)
+		}
+	})
+}
+
+type counts struct{ sent, lost uint32 }
+
+func (c *counts) Segments() (sent, lost uint32, ok bool) { return c.sent, c.lost, true }
+
+func TestHistoryCountsWhatIsRecent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h History
+		stream := &counts{100, 5}
+		h.Add(stream, time.Millisecond)
+		time.Sleep(2 * window)
+		for _, next := range []counts{{110, 7}, {120, 6}, {130, 7}} { // one segment turns out to be only late
+			*stream = next
+			h.Add(stream, 201*time.Millisecond)
+		}
+		h.Add(&counts{10, 1}, time.Second)
+		if got, want := h.State(), (wire.LinkState{Sent: 40, Lost: 3, Losses: 2, DelayMs: 200}); got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
+}

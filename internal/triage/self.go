@@ -1,0 +1,73 @@
+package triage
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A leader that misses most hosts is more likely to be at fault than they are. It then takes nobody for
+// dead, and makes way for another monitor. If it still leads after doubtUntil, it decides as usual.
+const (
+	doubtAfter = 19 * second / 10 // before a rank's lease ends
+	yieldAfter = 3 * second
+	doubtUntil = 8 * second
+)
+
+// deafFor returns for how long most other hosts have been silent. It takes two to tell.
+func (j *Judge) deafFor(now int64) int64 {
+	var silences []int64
+	for _, host := range j.cluster.Hosts() {
+		heardAt := j.since
+		for _, d := range j.roster.byHost[host] {
+			heardAt = max(heardAt, d.heardAt)
+		}
+		if host != j.home {
+			silences = append(silences, now-heardAt)
+		}
+	}
+	if len(silences) < 2 || j.home == "" {
+		return 0
+	}
+	slices.Sort(silences)
+	return silences[(len(silences)-1)/2]
+}
+
+// InDoubt reports whether the silence of a daemon may be the fault of the monitor's own host.
+func (j *Judge) InDoubt(now int64) bool {
+	deaf := j.deafFor(now)
+	return doubtAfter <= deaf && deaf < doubtUntil || j.losingAtHome(now)
+}
+
+// losingAtHome reports whether the probes of the monitor's own host have just begun to lose packets.
+// That is known here long before a link counts as bad.
+func (j *Judge) losingAtHome(now int64) bool {
+	return j.homeLossSince != 0 && now-j.homeLossSince < doubtUntil
+}
+
+// examineHome notes whether the monitor's host loses packets on its way to most others.
+func (j *Judge) examineHome(now int64) {
+	losing := map[string]bool{}
+	for _, d := range j.roster.byHost[j.home] {
+		for _, s := range d.links {
+			if to := j.roster.find(s.Peer); to != nil && s.Losses > 0 && d.reporting(now) {
+				losing[to.host] = true
+			}
+		}
+	}
+	if len(losing) < max(2, len(j.roster.hosts)/2) {
+		j.homeLossSince = 0
+	} else if j.homeLossSince == 0 {
+		j.homeLossSince = now
+	}
+}
+
+// Yield says why another monitor should lead, or returns "".
+func (j *Judge) Yield(now int64) string {
+	if deaf := j.deafFor(now); yieldAfter <= deaf && deaf < doubtUntil {
+		return fmt.Sprintf("it has heard nothing from most servers for %d s", deaf/second)
+	}
+	if s := j.find(hostPart(j.home), Network); s != nil && s.degraded && (s.confirmed || !s.eitherEnd && now >= j.calmAt) {
+		return s.evidence
+	}
+	return ""
+}

@@ -1,0 +1,117 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A leader whose disk hangs still sends heartbeats, and cannot hand over: Raft's main loop waits for that
+// disk. One with a bad link may fail to hand over. So a sick leader stops sending for the rest of its
+// term, and the others hold an election as after a crash.
+
+const (
+	// A leader yields if a write has taken diskPatience, or each for so long has taken slowDisk.
+	diskPatience = 3 * time.Second
+	slowDisk     = 500 * time.Millisecond
+	// deadDisk is the wait from which a monitor takes no more Raft streams. Each would stay open.
+	deadDisk = 30 * time.Second
+
+	abstainFor = 5 * time.Second  // it asks for no votes after yielding
+	yieldPause = 30 * time.Second // between two times, in case no monitor is better off
+)
+
+var errYielded = errors.New("this monitor leaves the leadership to others")
+
+// abstention is what a transport does not send.
+type abstention struct {
+	mu    sync.Mutex
+	term  uint64 // up to which it sends no entries or heartbeats
+	until time.Time
+}
+
+func (a *abstention) begin(term uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.term = term
+	a.until = time.Now().Add(abstainFor)
+}
+
+func (a *abstention) mayLead(term uint64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return term > a.term
+}
+
+func (a *abstention) mayStand() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return time.Now().After(a.until)
+}
+
+// diskDelay is how long the disk takes for a write at present.
+func (d *Daemon) diskDelay() time.Duration {
+	wait, latency := d.disk.Times()
+	return min(max(wait, latency), 24*time.Hour)
+}
+
+// watchFitness yields when the core asks for it, or the disk is too slow for a leader.
+func (d *Daemon) watchFitness() {
+	r := d.raft.Load()
+	for fitAt := time.Now(); ; {
+		reason := ""
+		select {
+		case <-d.ctx.Done():
+			return
+		case reason = <-d.unfit:
+		case <-time.After(slowDisk):
+		}
+		if delay := d.diskDelay(); delay < slowDisk {
+			fitAt = time.Now()
+		} else if time.Since(fitAt) >= diskPatience-slowDisk {
+			reason = fmt.Sprintf("its disk takes %v for a write", delay.Round(tickEvery))
+		}
+		term := r.CurrentTerm()
+		if reason == "" || r.State() != raft.Leader || !d.parts.trans.abstention.mayLead(term) {
+			continue
+		}
+		if !d.othersCanElect(term) {
+			d.sleep(askTimeout)
+			continue
+		}
+		d.log.Warn().Str("reason", reason).Msg("leaving the leadership to another monitor")
+		d.parts.trans.abstention.begin(term)
+		d.resign()
+		d.sleep(yieldPause)
+		fitAt = time.Now()
+	}
+}
+
+// othersCanElect reports whether a majority without this monitor answers it, and is not known to have
+// slow disks too.
+func (d *Daemon) othersCanElect(term uint64) bool {
+	voters, fit := 0, 0
+	lately := witness{term, time.Now().Add(-diskPatience)}
+	for _, m := range d.Quorum() {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if m.Member == d.member || !d.parts.trans.majority([]QuorumMember{m}, d.member, lately) {
+			continue
+		}
+		if d.diskDelay() < slowDisk || d.hasQuickDisk(nameOf(m.Member)) {
+			fit++
+		}
+	}
+	return 2*fit > voters
+}
+
+func (d *Daemon) hasQuickDisk(name string) bool {
+	info, _ := d.fsm.now().Mon.ByName(name) // without an address the dial fails
+	standing, err := d.hello(info.Addr)
+	return err == nil && time.Duration(standing.DiskWaitMs)*time.Millisecond < slowDisk/2
+}
