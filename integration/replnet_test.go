@@ -104,6 +104,7 @@ func replicationNetwork(t *testing.T, servers []*harness.Node, client *harness.N
 	if os.Getenv("CAPSTAN_REAL") != "" {
 		fault(func() { c.Must("ip link set eth1 down") }, func() { c.Must("ip link set eth1 up") })
 		fault(func() { c.SetSecondSwitchMTU(1000) }, func() { c.SetSecondSwitchMTU(1500) })
+		fault(func() { c.LoseOnSecond(20) }, func() { c.LoseOnSecond(0) })
 	}
 	if after := boots(); !slices.Equal(before, after) {
 		t.Errorf("an OSD was marked down: %q, then %q", before, after)

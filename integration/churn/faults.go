@@ -17,6 +17,7 @@ const holdBudget = 10 * time.Second
 // inject runs one fault and its repair, and waits until all workers have gone on.
 func (d *director) inject(f site.Fault, mayBeLong bool) {
 	injector := site.Injector{Cluster: d.cluster, Rand: d.rng, Warn: d.expect}
+	injector.AwaitProgress = func() { d.crew.awaitOperations(2) }
 	victim, repair := f.Inject(injector)
 	lasts := injector.Duration(mayBeLong)
 	d.logf("%s (%s)", f.Name, victim)

@@ -62,16 +62,20 @@ type director struct {
 	held time.Duration // the sum of the faults' durations
 }
 
-// drawFaults returns single faults, a pair and an absence, or else those that $FAULTS names.
+// drawFaults returns single faults, a pair and an absence, or else those that $FAULTS names. With
+// every other seed, one of the single faults is a sick server.
 func (d *director) drawFaults(seed uint64) []site.Fault {
 	if os.Getenv("FAULTS") != "" {
-		return absence.Chosen(d.t)
+		return absence.Chosen(d.t, site.NetworkSicknesses)
 	}
 	kinds := slices.Clone(site.Faults)
 	shuffle(d.rng, kinds)
 	away := pick(d.rng, absence.Faults...)
 	if seed%100 == 0 {
 		away = absence.Expiry
+	}
+	if seed%2 == 0 {
+		kinds[0] = pick(d.rng, site.SickFaults(site.NetworkSicknesses)...)
 	}
 	return append(kinds[:faultsPerRun], site.Pair, away)
 }

@@ -10,8 +10,9 @@
 //
 // # Cycles
 //
-// `make faults` sets up three servers and two clients in network namespaces, each server on an ext4
-// image of its own. A cycle injects one fault, repairs it and waits until the applications go on.
+// `make faults` sets up three servers and two clients in network namespaces, each server with two OSDs.
+// Each OSD, and each server's state, is on an ext4 image of its own.
+// A cycle injects one fault, repairs it and waits until the applications go on.
 // The faults are kills, pauses, nftables partitions (also one-way), full disks, and power loss on
 // one or all servers. Power loss shuts ext4 down without flushing its journal or dirty pages; it
 // does not model a disk's own cache. Odd seeds use two ranks. A further cluster runs `CODED_CYCLES`
@@ -45,6 +46,13 @@
 // Another one aims its faults at snapshots: it kills a rank just after one, and pauses a writer
 // during one. `make fault-bugs` repeats that with a seeded bug for each snapshot rule, and expects
 // it to fail.
+//
+// # Sick servers
+//
+// The kinds `sick-…` leave a server half broken: closed ports, one port, a cut pair, no large packets, a
+// lossy or slow link, a hung or slow disk, and a hung or full state directory. Each lasts until every
+// application has gone on beside it and the first line of health has named the server. No OSD of another
+// server may be marked down meanwhile.
 //
 // # Absent writers
 //
@@ -85,6 +93,8 @@
 //   - 6: kill -9 of a mount that holds caps and locks (2 s).
 //   - 7: a client is cut off while a peer wants its file (other files are kept).
 //   - 8: a client's network returns (2 s).
+//   - 9, followed by the name of a sickness: a server is half broken (15 s). Its log also has the time
+//     until health names it, the rate beside it, and the time of its return.
 //
 // Rows 6 and 7 time the other client, and row 8 counts from the end of a partition of 10 to 20 s.
 //
@@ -93,6 +103,6 @@
 // declare every cap again, and a successor must read the inodes that it has not seen change. Most
 // of that work is on one thread of the rank. The recovery budget limits the number of caps.
 //
-// `make fault-load` tests the default timeouts for ten minutes at a load average of 20. It fails on
-// a failover or an eviction.
+// `make fault-load` tests the default timeouts for ten minutes at a load average of 20, beside a
+// stream of writes. It fails on a failover, an eviction or a change of any PG.
 package faults

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -22,7 +23,7 @@ type cycle struct {
 }
 
 func (c cycle) injector() site.Injector {
-	return site.Injector{Cluster: c.cluster.Cluster, Rand: c.rng, Warn: c.expect}
+	return site.Injector{Cluster: c.cluster.Cluster, Rand: c.rng, Warn: c.expect, AwaitProgress: c.awaitProgress}
 }
 
 // expect excuses the errors that a fault may cause.
@@ -61,7 +62,7 @@ func (c cycle) run(n int, f site.Fault) {
 func TestFaults(t *testing.T) {
 	onRequest(t, "faults")
 	only := os.Getenv("FAULTS")
-	kinds := absence.Chosen(t)
+	kinds := absence.Chosen(t, site.Sicknesses)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()
 		checkWhy(t, seeds.First(t), site.Chosen(t, site.Faults...))
@@ -82,7 +83,11 @@ func TestFaults(t *testing.T) {
 	}
 	t.Run("encrypted", func(t *testing.T) {
 		t.Parallel()
-		runEncrypted(t, first, slices.Clone(kinds))
+		others := slices.DeleteFunc(slices.Clone(kinds), func(f site.Fault) bool { return strings.HasPrefix(f.Name, "sick-") })
+		if len(others) == 0 {
+			t.Skip("FAULTS matches only sicknesses")
+		}
+		runEncrypted(t, first, others)
 	})
 	// It runs before the others. Its data pool encodes whatever rests.
 	t.Run("coded", func(t *testing.T) {
@@ -113,7 +118,7 @@ var (
 const expiryCycles = 30
 
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
-	cl := newCluster(t, "-o restart", site.Options{Disks: true, Ranks: 1 + int(seed%2), Settings: absence.Settings,
+	cl := newCluster(t, "-o restart", site.Options{Disks: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: absence.Settings,
 		Limit: time.Duration(20+2*cycles) * time.Minute})
 	if pool != replicated {
 		cl.Admin.Must("capstan config set ec_after 1ms")

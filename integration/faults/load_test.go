@@ -10,15 +10,22 @@ import (
 	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
-// TestLoad checks that a busy machine is not taken for a failed one.
+// TestLoad checks that busy processors and disks are not taken for failed ones.
 func TestLoad(t *testing.T) {
 	onRequest(t, "fault-load")
 	lasts := time.Duration(site.Number(t, "MINUTES", 10)) * time.Minute
-	c := newCluster(t, "", site.Options{Limit: lasts + 5*time.Minute})
+	c := newCluster(t, "", site.Options{Disks: true, OSDDisks: 2, Limit: lasts + 10*time.Minute})
 	k := startCheckers(c, 1)
-	// These show every failover, boot of an OSD and eviction.
-	const identities = `capstan fs dump --json; capstan blocklist ls --json; capstan osd dump --json | grep -E '"(up|boot_epoch)"'`
+	// These show every failover, boot of an OSD, change of a PG and eviction.
+	const identities = `capstan fs dump --json; capstan blocklist ls --json; capstan osd dump --json | grep -E '"(up|boot_epoch)"'; ` +
+		`capstan pg ls --json | grep '"interval"'`
+	// The balancer would change the members of PGs too.
+	c.Admin.Must("capstan config set balance_every 0")
+	c.AwaitHealthy()
 	before := c.Admin.Must(identities)
+	streamer := c.clients[0]
+	streamer.Must("(while [ ! -e stop ]; do dd if=/dev/zero of=mnt/stream bs=1M count=256 conv=notrunc,fsync status=none || exit; " +
+		"echo >>rounds; done; touch stopped) &")
 
 	var spinners []*exec.Cmd
 	for range site.Number(t, "LOAD", 20) {
@@ -36,6 +43,9 @@ func TestLoad(t *testing.T) {
 		must(t, cmd.Process.Kill())
 		_ = cmd.Wait() // it was killed
 	}
+	streamer.Must("touch stop")
+	site.AwaitSuccess(t, streamer.Node, "test -e stopped")
+	t.Log("MiB streamed:", streamer.Must("echo $((256 * $(wc -l <rounds)))"))
 
 	if after := c.Admin.Must(identities); after != before {
 		t.Fatalf("a daemon or client was taken for dead. Before:\n%s\nAfter:\n%s", before, after)

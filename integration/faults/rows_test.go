@@ -12,7 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
-var rows = []row{
+var rows = append([]row{
 	{id: "1", fault: "kill -9 of the active MDS", target: "1.5 s", round: killMDS},
 	{id: "1c", fault: "the same after one client has created a million files", target: "1.5 s", round: killMDSWithCaps,
 		large: true},
@@ -28,7 +28,7 @@ var rows = []row{
 	{id: "6", fault: "kill -9 of a mount that holds caps and locks", target: "2 s", round: killMount},
 	{id: "7", fault: "a client is cut off while a peer wants its file", target: "other files are kept", round: contestFile},
 	{id: "8", fault: "a client's network returns", target: "2 s", round: returnClient},
-}
+}, sickRows()...)
 
 func killMDS(b *bench) time.Duration {
 	_, holder := b.Roles()

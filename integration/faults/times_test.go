@@ -22,6 +22,8 @@ type row struct {
 	target string
 	round  func(*bench) time.Duration
 	large  bool // runs only if ROWS names it exactly; these rows share a cluster with many files
+
+	osdDisks int // as in site.Options
 }
 
 func (r row) selected(ids []string) bool {
@@ -64,7 +66,7 @@ func TestFaultTimes(t *testing.T) {
 		default:
 			t.Run(r.id, func(t *testing.T) {
 				t.Parallel()
-				run(newCluster(t, "", site.Options{Limit: limit}), i)
+				run(newCluster(t, "", site.Options{Limit: limit, Disks: r.osdDisks > 0, OSDDisks: r.osdDisks}), i)
 			})
 		}
 	}

@@ -6,7 +6,21 @@ import (
 )
 
 // Path is the direction from one host to another. A nil host stands for all hosts.
-type Path struct{ From, To *Node }
+type Path struct {
+	From, To *Node
+	Only     string // an nftables match for some of its packets
+}
+
+// String is the path as an nftables match.
+func (p Path) String() (match string) {
+	if p.From != nil {
+		match += "ip saddr " + p.From.IP + " "
+	}
+	if p.To != nil {
+		match += "ip daddr " + p.To.IP + " "
+	}
+	return match + p.Only
+}
 
 // Isolation lists the paths to and from h.
 func Isolation(h *Node) []Path { return []Path{{From: h}, {To: h}} }
@@ -17,13 +31,7 @@ func (l *LAN) Partition(paths ...Path) {
 	Need(l.t, "nft")
 	var rules strings.Builder
 	for _, p := range paths {
-		if p.From != nil {
-			fmt.Fprintf(&rules, "ip saddr %s ", p.From.IP)
-		}
-		if p.To != nil {
-			fmt.Fprintf(&rules, "ip daddr %s ", p.To.IP)
-		}
-		rules.WriteString("drop; ")
+		fmt.Fprintf(&rules, "%v drop; ", p)
 	}
 	l.bridge.Must(fmt.Sprintf(
 		"nft 'flush ruleset; table bridge partition { chain forward { type filter hook forward priority 0; %s}; }'", &rules))
@@ -31,3 +39,6 @@ func (l *LAN) Partition(paths ...Path) {
 
 // Heal ends a partition.
 func (l *LAN) Heal() { l.Partition() }
+
+// Loss is a Path.Only for a random share of the packets.
+func Loss(percent int) string { return fmt.Sprint("numgen random mod 100 < ", percent) }

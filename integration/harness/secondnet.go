@@ -34,3 +34,9 @@ func (h *Node) Sent(device string) (bytes int) {
 	h.lan.check(err)
 	return bytes
 }
+
+// LoseOnSecond makes the second bridge drop a share of the host's packets. It replaces any partition.
+func (h *Node) LoseOnSecond(percent int) {
+	second := &Node{IP: strings.Replace(h.IP, "10.0.", "10.1.", 1)}
+	h.lan.Partition(Path{From: second, Only: Loss(percent)}, Path{To: second, Only: Loss(percent)})
+}

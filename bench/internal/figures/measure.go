@@ -102,7 +102,7 @@ func faultTimes(trials int) string {
 		fmt.Sprint("N=", trials), fmt.Sprint("JOBS=", faultClusters))
 }
 
-var pauseRow = regexp.MustCompile(`(?m)^\| (\w+) \| [^|]+ \| ([\d.]+) s \| ([\d.]+) s \|`)
+var pauseRow = regexp.MustCompile(`(?m)^\| ([\w-]+) \| [^|]+ \| ([\d.]+) s \| ([\d.]+) s \|`)
 
 // parsePauses reads the table of make fault-times, which must have every published fault.
 func parsePauses(output string) (map[string]pause, error) {

@@ -92,4 +92,9 @@ var faults = []fault{
 	{"6", "A mount crashes, and another client needs its files and locks"},
 	{"7", "A client is cut off, and another client needs one of its files"},
 	{"8", "A client's network returns after 10 to 20 s; time until that client continues"},
+	{"9hung-disk", "An OSD's disk hangs"},
+	{"9hung-state", "The disk with a server's monitor hangs"},
+	{"9closed-ports", "A firewall closes a server's ports"},
+	{"9cut-pair", "Two servers cannot reach each other"},
+	{"9lossy-link", "A server's link loses 20 % of its packets"},
 }

@@ -35,8 +35,8 @@ var Expiry = kind("session-expiry", func(t *trial) {
 
 // Chosen returns those of all kinds, here and in package site, that match $FAULTS. Expiry is among them
 // only if no other is.
-func Chosen(t *testing.T) []site.Fault {
-	kinds := site.Chosen(t, slices.Concat(site.Faults, []site.Fault{site.Pair}, Faults)...)
+func Chosen(t *testing.T, sick []site.Sickness) []site.Fault {
+	kinds := site.Chosen(t, slices.Concat(site.Faults, []site.Fault{site.Pair}, Faults, site.SickFaults(sick))...)
 	if len(kinds) == 0 {
 		kinds = site.Chosen(t, Expiry)
 	}

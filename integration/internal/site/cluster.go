@@ -33,6 +33,7 @@ type Cluster struct {
 // Options describe a cluster.
 type Options struct {
 	Disks    bool // that can fill up and lose power
+	OSDDisks int  // each server has so many OSDs, on disks of their own; needs Disks
 	Ranks    int
 	OSDSize  string // 1GiB unless set
 	Settings string // lines for the servers' configuration
@@ -71,12 +72,18 @@ func (c *Cluster) AddServer(o Options) {
 	s := &Server{Host: Host{node, c.t}, osdSize: cmp.Or(o.OSDSize, "1GiB")}
 	c.Servers = append(c.Servers, s)
 	if o.Disks {
-		s.disk = newDisk(s.Host)
+		s.disk = newDisk(s.Host, "var")
 	}
 	flags := ""
 	if c.secret != "" {
 		s.SetSecrets(c.secret)
 		flags = SecretFlag
+	}
+	for i := range o.OSDDisks {
+		d := newDisk(s.Host, fmt.Sprint("disk", i))
+		s.osdDisks = append(s.osdDisks, d)
+		s.Must("mkdir " + d.dir + "/osd")
+		flags += " --osd " + d.dir + "/osd"
 	}
 	if c.join == "" {
 		said := s.Must("capstan init --advertise " + s.IP + dirFlag + flags)

@@ -2,8 +2,13 @@ package site
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -12,22 +17,23 @@ import (
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
-// disk is an ext4 file system on a loop device, with all files of a server.
+// disk is an ext4 file system on a loop device. A server has one for its state, and may have one for
+// each OSD.
 type disk struct {
 	Host
 	dir string
 }
 
-func newDisk(h Host) *disk {
+func newDisk(h Host, name string) *disk {
 	harness.Need(h.t, "mkfs.ext4")
-	d := &disk{h, filepath.Join(h.Dir, "var")}
-	d.Must("mkdir var && mkfs.ext4 -q -m 0 -b 4096 -O encrypt -E lazy_itable_init,lazy_journal_init disk.img 2G")
+	d := &disk{h, filepath.Join(h.Dir, name)}
+	d.Must("mkdir " + name + " && mkfs.ext4 -q -m 0 -b 4096 -O encrypt -E lazy_itable_init,lazy_journal_init " + name + ".img 2G")
 	d.mount()
 	h.t.Cleanup(func() { leash.Unmount(d.dir) })
 	return d
 }
 
-func (d *disk) mount() { d.Must("mount -o loop,noinit_itable disk.img var") }
+func (d *disk) mount() { d.Must("mount -o loop,noinit_itable " + d.dir + ".img " + d.dir) }
 
 // EXT4_IOC_SHUTDOWN and its flag EXT4_GOING_FLAGS_NOLOGFLUSH, from fs/ext4/ext4.h.
 const (
@@ -62,5 +68,27 @@ func (d *disk) fill() (free func()) {
 		}
 	}
 	must(d.t, f.Close())
-	return func() { d.Must("rm var/filler && sync -f var") } // ext4 frees the blocks at its next commit
+	return func() { d.Must("cd " + d.dir + " && rm filler && sync -f .") } // ext4 frees the blocks at its next commit
+}
+
+// freezeScript thaws the file system when its input ends, so also if the test is killed.
+const freezeScript = `while fsfreeze -f . || exit; do read -t "$0"; status=$?; fsfreeze -u . || exit; [ $status -gt 128 ] || exit 0; done`
+
+// freeze makes all writes wait, except for a moment after each period.
+func (d *disk) freeze(period time.Duration) (thaw func()) {
+	harness.Need(d.t, "fsfreeze")
+	cmd := exec.Command("bash", "-c", freezeScript, fmt.Sprint(period.Seconds()))
+	cmd.Dir = d.dir
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	input, err := cmd.StdinPipe()
+	must(d.t, err)
+	must(d.t, cmd.Start())
+	thaw = sync.OnceFunc(func() {
+		if err := errors.Join(input.Close(), cmd.Wait()); err != nil {
+			d.t.Errorf("freeze %s: %v", d.dir, err)
+		}
+	})
+	d.t.Cleanup(thaw)
+	return thaw
 }

@@ -21,6 +21,8 @@ type Injector struct {
 	Cluster *Cluster
 	Rand    *rand.Rand
 	Warn    func(Harm) // is called before a fault that applications may notice
+
+	AwaitProgress func() // of all applications
 }
 
 // Harm is what a fault may do to applications, besides making them wait.
@@ -78,7 +80,7 @@ var Faults = []Fault{
 	{"full-disk", func(c Injector) (string, func()) {
 		c.Warn(Harm{Full: true})
 		s := c.server()
-		return s.Name, s.disk.fill()
+		return s.Name, s.disks()[0].fill()
 	}},
 	{"power-loss", func(c Injector) (string, func()) {
 		s := c.server()
@@ -167,7 +169,9 @@ func (c Injector) powerOff(servers ...*Server) (powerOn func()) {
 	}
 	for _, s := range servers {
 		s.AwaitEnd(AnyProcess)
-		s.disk.losePower()
+		for _, d := range s.disks() {
+			d.losePower()
+		}
 		s.Must("ss --kill --tcp --all >/dev/null") // a reboot forgets the sockets too
 	}
 	return func() {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -85,12 +86,16 @@ func (h Host) AwaitEnd(process string) {
 	})
 }
 
-// Server runs a monitor, an OSD and an MDS under `capstan server`.
+// Server runs a monitor, OSDs and an MDS under `capstan server`.
 type Server struct {
 	Host
-	disk    *disk // nil: its files are in the test's directory
-	osdSize string
+	disk     *disk   // nil: its files are in the test's directory
+	osdDisks []*disk // nil: its one OSD is beside its other files
+	osdSize  string
 }
+
+// disks begins with that of an OSD.
+func (s *Server) disks() []*disk { return append(slices.Clone(s.osdDisks), s.disk) }
 
 // Start starts the supervisor.
 func (s *Server) Start() { s.StartWith("") }

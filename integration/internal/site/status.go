@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/testkit"
@@ -29,26 +28,11 @@ func (c *Cluster) AwaitStatus(what string, ok func(health.Status) bool) (s healt
 func (c *Cluster) AwaitHealthy() health.Status {
 	c.t.Helper()
 	return c.AwaitStatus("health ok", func(s health.Status) bool {
-		c.releaseFlapping(s)
 		// With a rank on each server there is no standby, on purpose.
 		unwell := slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Code != "STANDBYS_TOO_FEW" || c.Ranks < 3 })
-		return !unwell && len(s.Mons) == 3 && len(s.OSDs) == 3 && len(s.Ranks) == c.Ranks &&
+		return !unwell && len(s.Mons) == 3 && len(s.OSDs) == 3*max(1, len(c.Servers[0].osdDisks)) && len(s.Ranks) == c.Ranks &&
 			len(s.Standbys) == 3-c.Ranks && s.PGs.Filling == 0 && s.Growing == nil
 	})
-}
-
-// releaseFlapping restarts an OSD that the monitors keep down for minutes because it fell silent
-// too often.
-func (c *Cluster) releaseFlapping(status health.Status) {
-	for _, s := range c.Servers {
-		down := func(o health.OSDStatus) bool { return !o.Up && strings.HasPrefix(o.Addr, s.IP+":") }
-		if !slices.ContainsFunc(status.OSDs, down) {
-			continue
-		}
-		if log := s.Log(); strings.LastIndex(log, "kept down for") > strings.LastIndex(log, "started") {
-			s.send(s.PIDs(OSDProcess), syscall.SIGTERM)
-		}
-	}
 }
 
 // Roles returns the servers of the monitors' leader and of rank 0.
