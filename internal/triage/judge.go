@@ -187,7 +187,8 @@ func (j *Judge) sentence(now int64, s *suspect) {
 	if !s.confirmed && s.kind == Network {
 		// After an outage the monitor may hear a host before its peers do.
 		runsFor, _ := j.presence(now, s.part)
-		if now-s.since < s.confirmAfter || now < j.calmAt || !s.degraded && runsFor < reportLasts {
+		justBack := runsFor == 0 || runsFor < min(reportLasts, now-j.since-hearAllAfter)
+		if now-s.since < s.confirmAfter || now < j.calmAt || justBack && !s.degraded {
 			return
 		}
 	}

@@ -142,6 +142,9 @@ func (j *Judge) blame(now int64, links []link) bool {
 	default:
 		c.confirmAfter = confirmSilence
 	}
+	if best.part == hostPart(j.home) {
+		c.confirmAfter += yieldTime
+	}
 	j.charge(now, best.part, c)
 	return true
 }
@@ -176,8 +179,8 @@ func (j *Judge) cost(c candidate) []int {
 		count(j.obstacle(c.part) != ""),
 		count(s == nil),
 		int(c.scope),
-		ranks,
 		count(c.scope != oneDaemon && c.member.host == j.home),
+		ranks,
 	}
 }
 

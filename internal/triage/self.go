@@ -11,6 +11,9 @@ const (
 	doubtAfter = 19 * second / 10 // before a rank's lease ends
 	yieldAfter = 3 * second
 	doubtUntil = 8 * second
+
+	// yieldTime delays the quarantine of its own host, whose new maps might not get through.
+	yieldTime = 2 * second
 )
 
 // deafFor returns for how long most other hosts have been silent. It takes two to tell.
@@ -49,7 +52,7 @@ func (j *Judge) examineHome(now int64) {
 	losing := map[string]bool{}
 	for _, d := range j.roster.byHost[j.home] {
 		for _, s := range d.links {
-			if to := j.roster.find(s.Peer); to != nil && s.Losses > 0 && d.reporting(now) {
+			if to := j.roster.find(s.Peer); to != nil && (s.Losses > 0 || s.SilentMs >= silentMs/2) && d.reporting(now) {
 				losing[to.host] = true
 			}
 		}
@@ -66,7 +69,7 @@ func (j *Judge) Yield(now int64) string {
 	if deaf := j.deafFor(now); yieldAfter <= deaf && deaf < doubtUntil {
 		return fmt.Sprintf("it has heard nothing from most servers for %d s", deaf/second)
 	}
-	if s := j.find(hostPart(j.home), Network); s != nil && s.degraded && (s.confirmed || !s.eitherEnd && now >= j.calmAt) {
+	if s := j.find(hostPart(j.home), Network); s != nil && (s.confirmed || !s.eitherEnd && now >= j.calmAt) {
 		return s.evidence
 	}
 	return ""

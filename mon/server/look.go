@@ -12,6 +12,7 @@ type RaftState struct {
 	Commit      uint64  `json:"commit_index"`
 	Applied     uint64  `json:"applied_index"`
 	LastContact float64 `json:"last_contact_seconds"` // since it heard the leader; 0: it leads; -1: never
+	DiskWrite   float64 `json:"disk_write_seconds"`   // how long its disk takes for a write at present
 }
 
 // RaftState asks raft.
@@ -22,6 +23,7 @@ func (d *Daemon) RaftState() (s RaftState) {
 	}
 	s = RaftState{State: r.State().String(), Commit: r.CommitIndex(), Applied: r.AppliedIndex()}
 	s.Term, _ = strconv.ParseUint(r.Stats()["term"], 10, 64)
+	s.DiskWrite = d.diskDelay().Seconds()
 	switch at := r.LastContact(); {
 	case s.State == "Leader":
 	case at.IsZero():

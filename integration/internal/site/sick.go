@@ -93,6 +93,7 @@ type Patient struct {
 	cluster *Cluster
 	blamed  []*Server
 	before  []osdBoot
+	began   time.Time
 	repair  func()
 }
 
@@ -104,17 +105,20 @@ func (k Sickness) Begin(c Injector, s *Server) *Patient {
 		p.blamed = append(p.blamed, other)
 	}
 	p.repair = k.begin(c, s, other)
+	p.began = time.Now()
 	return p
 }
 
 // AwaitVerdict waits until the first warning of health names the sick server, and returns it.
 func (p *Patient) AwaitVerdict() (verdict string) {
 	testkit.Await(p.cluster.t, "a verdict on "+p.Name, func() error {
+		asked := time.Since(p.began)
 		out, err := p.cluster.Admin.Run("capstan health --json 2>health.log")
 		var report health.Report
 		if json.Unmarshal([]byte(out), &report) == nil && len(report.Warnings) > 0 {
 			w := report.Warnings[0]
 			verdict = fmt.Sprintf("%s %s: %s", w.Code, w.Subject, w.What)
+			p.cluster.t.Logf("health from %.0f to %.0f s: %s %s", asked.Seconds(), time.Since(p.began).Seconds(), w.Code, w.Subject)
 			names := w.Subject
 			if w.Code == "OSD_DOWN" || w.Code == "OSD_SLOW" {
 				names += w.What

@@ -140,7 +140,9 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		d.admin.Register("quorum", func(json.RawMessage) (any, error) {
 			return quorumReply{Member: run.Member(), Leader: run.Leader(), Members: run.Quorum()}, nil
 		})
-		d.admin.Register("store", func(json.RawMessage) (any, error) { return health.MeasureMonSpace(d.dir.Path) })
+		d.admin.Register("store", func(json.RawMessage) (any, error) {
+			return health.MeasureMonSpace(d.dir.Path, run.RaftState().DiskWrite)
+		})
 		d.admin.Register("raft", func(json.RawMessage) (any, error) { return run.RaftState(), nil })
 		d.admin.Register("backup", func(json.RawMessage) (any, error) {
 			return d.backup(ctx, run.RaftState().Applied, run.State())

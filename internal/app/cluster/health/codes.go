@@ -19,6 +19,9 @@ const (
 // codes lists every code that `capstan health` can show.
 var codes = []codeInfo{
 	{"WRONG", sevError, "The cluster runs with seeded bugs.", "store nothing of value here; create another test cluster, without --wrong"},
+	{"NETWORK", sevWarn, "Probes between servers get no answer, or lose or delay packets. The part at fault is quarantined if the cluster can spare it.", "check its firewall, cable, switch port and MTU; it returns by itself"},
+	{"DISK_HUNG", sevWarn, "The disk of an OSD or a monitor completes no write. The OSD is quarantined if the cluster can spare it.", "read the kernel's log on that host, and repair or replace the disk"},
+	{"OSD_UNSTEADY", sevWarn, "An OSD has fallen silent again and again, and must now run for a while before it returns.", "check the host's memory, load and network"},
 	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan server` or `capstan mon --name X`"},
 	{"OSD_FULL", sevError, "An OSD is full; writes fail. The warning says what deleting files would not free.", "delete files and the snapshots that have them; `capstan osd df` shows which OSD is full"},
 	{"OSD_HOST_FULL", sevError, "The file system under an OSD is full; writes wait.", "free space on that host; see `capstan daemon osd.N store`"},
@@ -26,7 +29,7 @@ var codes = []codeInfo{
 	{"OSD_DOWN", sevWarn, "An OSD is down. The warning names its host, its device and why it ended.", "read its log and start it (`capstan server` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
 	{"OSD_BAD_BLOCKS", sevWarn, "An OSD's disk has returned corrupt data or read errors. Other replicas replace that data.", "check the disk and replace it with `capstan osd drain N`; to keep it, end the warning with `capstan daemon osd.N clear-bad-reads`"},
 	{"FRAMES_CORRUPT", sevWarn, "Compressed data failed its check in an OSD, although no disk reported an error. The OSD used other shards or kept the plain data; failing that, the read got EIO.", "test the memory of that server and of those with shards; `capstan pg deep-scrub all` rebuilds bad shards, and a restart of the OSD ends the warning"},
-	{"OSD_SLOW", sevWarn, "An OSD's disk takes 50 ms or more, and 8 times as long as the others of its class.", "check the disk and what else uses it; `capstan osd perf` compares the OSDs, and `capstan osd drain N` retires one"},
+	{"OSD_SLOW", sevWarn, "An OSD's disk takes 50 ms or more, and 8 times as long as the others of its class. Unless load explains that, the OSD may be quarantined.", "check the disk and what else uses it; `capstan osd perf` compares the OSDs, and `capstan osd drain N` retires one"},
 	{"REPLICATION_NETWORK", sevWarn, "OSDs cannot use `replication_network`, and replicate over the public network.", "check the host's cable, switch, firewall and MTU; `capstan daemon osd.N network` lists the peers that fail"},
 	{"SCRUB_OVERDUE", sevWarn, "PGs have had no deep scrub for 1.75 times `scrub_every`.", "run `capstan pg deep-scrub PG`; if clients keep the disks too busy, raise `scrub_every` or add OSDs"},
 	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},

@@ -105,8 +105,10 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Inf
 				rankHealth(ctx, c, name, add)
 			case strings.HasPrefix(name, "mon."):
 				var space MonSpace
-				if ask(name, "store", &space) == nil && space.nearlyFull() {
-					add(space.warning(name))
+				if ask(name, "store", &space) == nil {
+					for _, w := range space.warnings(name) {
+						add(w)
+					}
 				}
 			}
 		})
