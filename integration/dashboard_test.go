@@ -133,6 +133,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	p.submit("#path", "/no/such")
 	p.await("#inode", "no such name")
 	p.shoot("names")
+	checkRowsStayInPlace(p)
 	stopJob()
 
 	must(t, os.WriteFile(a+"/home/f", nil, 0o644))
@@ -143,7 +144,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	blocked(t, "cat", b+"/home/f")
 	p.await(".node.left", "excl")
 	p.await("#inode tr", a)
-	p.await("#waits", "must give back", a)
+	p.await("#waits", "must give back", a, "/home/f (ino 0x")
 	p.shoot("waits")
 	resume()
 
@@ -178,6 +179,34 @@ func TestDashboardInABrowser(t *testing.T) {
 	if len(p.Problems) > 0 || len(p.Requests) == 0 {
 		t.Errorf("%d requests; problems: %q", len(p.Requests), p.Problems)
 	}
+}
+
+// checkRowsStayInPlace replaces the busiest users in the page's answers.
+func checkRowsStayInPlace(p dashboardPage) {
+	p.click("#busiest button", "Users")
+	p.Eval(`window.loads = {}, window.realFetch = fetch, window.fetch = async (url, options) => {
+		const response = await realFetch(url, options);
+		if (url !== "api/state") return response;
+		const state = await response.json();
+		state.top.value.tables.find((t) => t.by === "user").rows = Object.entries(loads).map(([user, ops_per_s]) =>
+			({ user, uid: user.charCodeAt(0), ops_per_s, read_bytes_per_s: 0, write_bytes_per_s: 0, lock_waiting: 0, by_op: {} }));
+		return Response.json(state);
+	}`)
+	for _, step := range []struct{ loads, figure, want string }{
+		{"ann: 121, bob: 100", "(unknown)121", "ann,bob"},
+		{"cy: 142, bob: 130, ann: 100", "(unknown)142", "ann,bob,cy"},
+		{"cy: 903, bob: 130, ann: 100", "(unknown)903", "cy,ann,bob"},
+	} {
+		p.Eval("window.loads = {" + step.loads + "}")
+		p.await("#busiest tr", step.figure)
+		if got := p.Eval(`[...document.querySelectorAll("#busiest td:first-child")].map(e => e.textContent)`); got != step.want {
+			p.t.Errorf("with %s, the rows are %s", step.loads, got)
+		}
+	}
+	if p.Eval(`["#busiest", "#waits"].every(id => document.querySelector(id).offsetTop < document.querySelector("#ops").offsetTop)`) != "true" {
+		p.t.Error("the busiest users and the waits are not above the charts")
+	}
+	p.Eval(`window.fetch = realFetch`)
 }
 
 // checkAThousandDisks multiplies the hardware in the page's answers.

@@ -2,10 +2,13 @@
 
 import { h } from "./dom.js";
 import { advice, choice, clock, count, duration, empty, failure, pathText, problem, size, table, title } from "./format.js";
+import { steady } from "./steady.js";
 
-const TABS = { client: "Clients", user: "Users", job: "Jobs", dir: "Directories" };
+const TABS = { user: "Users", client: "Clients", job: "Jobs", dir: "Directories" };
+const KEYS = { user: "uid", client: "client", job: "job", dir: "path" };
 const MAX_BRANCHES = 4;
 
+const load = (r) => r.ops_per_s + (r.read_bytes_per_s + r.write_bytes_per_s) / 65536 + r.lock_waiting; // as in `capstan top`
 const andMore = (name, n) => [h("bdi", name), n > 1 && h("span.muted", ` +${n - 1}`)];
 const figure = (x, format) => (x >= 0.05 ? format(x) : h("span.muted", "–"));
 
@@ -19,7 +22,8 @@ const NAMES = {
 };
 
 export function busiestCard({ top }, { tab }) {
-  const rows = top.value?.tables.find((t) => t.by === tab).rows ?? [];
+  const latest = top.value?.tables.find((t) => t.by === tab).rows ?? [];
+  const rows = steady(tab, latest, (r) => r[KEYS[tab]], (a, b) => load(a) > 2 * load(b) + 10);
   const most = Math.max(1, ...rows.map((r) => r.ops_per_s));
   const operations = (r) => Object.entries(r.by_op).sort((a, b) => b[1] - a[1]).map(([op, n]) => `${op} ${count(n)}`).join(", ");
   const columns = [

@@ -20,7 +20,7 @@ const CARDS = {
 const $ = (id) => document.getElementById(id);
 const main = document.querySelector("main");
 const data = { state: null, tables: null, inode: null, lost: null, refused: false };
-const choices = { tab: "client", path: "/", ino: null, lock: null, pointer: {} };
+const choices = { tab: "user", path: "/", ino: null, lock: null, pointer: {} };
 
 // The token stays in this tab's session storage, and leaves the address bar and the tab's history.
 function takeToken() {

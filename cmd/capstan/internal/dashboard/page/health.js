@@ -30,7 +30,7 @@ export function healthCard({ health, status }) {
   if (status.error) {
     return [title("Health"), failure(status), advice("start a majority of the monitors; `capstan health` reports when they answer")];
   }
-  const warnings = health.value?.warnings.toSorted((a, b) => a.severity.localeCompare(b.severity)) ?? [];
+  const warnings = health.value?.warnings ?? []; // causes come first
   return [
     title("Health", status.value && daemons(status.value, health.value?.encryption)),
     warnings.slice(0, MAX_WARNINGS).map((w) => h("div.warning", { class: w.severity },

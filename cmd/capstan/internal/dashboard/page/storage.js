@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { advice, clock, count, duration, empty, failure, percent, size, table, title } from "./format.js";
+import { steady } from "./steady.js";
 
 const MAX_ROWS = 100;
 const NEAR_FULL = 0.85;
@@ -56,7 +57,9 @@ export function disksCard({ storage }, { search }) {
     ["Used", "num", fullness],
     ["Size", "num", (d) => size(d.total)],
   ];
-  return firstRows(storage, columns, matching(storage.value?.disks ?? [], search), "No disk matches.");
+  const urgency = (d) => (d.up ? d.used / Math.max(d.total, 1) : 2);
+  const disks = steady("disks", storage.value?.disks ?? [], (d) => d.id, (a, b) => urgency(a) > urgency(b) + 0.02);
+  return firstRows(storage, columns, matching(disks, search), "No disk matches.");
 }
 
 // codingLine says what an erasure-coded pool has encoded, and what that data survives.
@@ -93,7 +96,8 @@ export function usersCard({ users }) {
     ["Files", "num", (u) => count(u.files)],
     ["Of the limit", "num", (u) => (u.max_bytes ? fullness({ used: u.bytes, total: u.max_bytes }) : "no limit")],
   ];
-  return users.value?.length ? [title("Largest users"), failure(users), table(columns, users.value)] : [];
+  const rows = steady("largest", users.value ?? [], (u) => u.name + u.path, (a, b) => a.bytes > 1.1 * b.bytes);
+  return rows.length ? [title("Largest users"), failure(users), table(columns, rows)] : [];
 }
 
 export function schedulesCard({ schedules, now }) {
