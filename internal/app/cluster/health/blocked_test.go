@@ -80,6 +80,7 @@ func TestHealthNamesTheEndOfEachChainFirst(t *testing.T) {
 		"a file lock":     {answers{"mds.a long-waits": rank(1000, request("file-lock", "file-lock"))}, "ok", false},
 		"a client":        {answers{"mds.a long-waits": rank(1000, request("caps", "client"))}, "error, BLOCKED web:/mnt, WAITING mds.a", true},
 		"no lease":        {answers{"mds.a long-waits": rank(-1, mds.Wait{})}, "error, BLOCKED monitors", true},
+		"a paced stream":  {answers{"osd.0 why": ops(osd.OpState{Stage: "backlog", SinceMs: 60_000})}, "ok", false},
 		"only a queue":    {answers{"osd.0 why": ops(op(1, 11_000, "op", wire.NoOSD))}, "error, BLOCKED osd.0", true},
 		"a hung daemon":   {answers{"osd.1 store": hang{}, "osd.0 slow": slow}, "warn, DAEMON_SILENT osd.1, SLOW_OPS osd.0", true},
 		"a full monitor":  {answers{"mon.a store": MonSpace{Total: 1 << 34, Free: 1 << 29}}, "warn, MON_DISK mon.a", false},

@@ -40,6 +40,9 @@ func causesOf(chains []*Link) []Cause {
 	var follow func(path []*Link)
 	follow = func(path []*Link) {
 		end := path[len(path)-1]
+		if end.paced {
+			return
+		}
 		for _, next := range end.On {
 			follow(append(path, next))
 		}

@@ -142,6 +142,7 @@ func (s *snapshot) osdOp(name string, x *osd.OpState) *Link {
 	}
 	stage := cmp.Or(osdStages[x.Stage], "waits ("+x.Stage+")")
 	l := &Link{At: name, What: fmt.Sprintf("the operation on %q %s [%s tid %d]", x.Object, stage, client, x.Tid), SinceMs: x.SinceMs}
+	l.paced = x.Stage == "backlog"
 	for _, on := range x.On {
 		o := &Link{At: name, What: "waits for " + on.Text}
 		switch on.Kind {

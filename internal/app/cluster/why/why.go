@@ -31,6 +31,7 @@ type Link struct {
 	Do         string  `json:"do,omitempty"`          // what helps
 	On         []*Link `json:"on,omitempty"`
 
+	paced     bool // an OSD holds it back on purpose, while it completes others
 	secondary bool // it waits behind other work, which the chain does not show
 }
 
