@@ -19,16 +19,24 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/dev"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/logs"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func main() {
+	status := runProgram()
+	logs.Flush()
+	os.Exit(status)
+}
+
+// runProgram returns the exit status.
+func runProgram() int {
 	if isMountHelper(os.Args[0]) {
-		os.Exit(mountHelper(os.Args[1:]))
+		return mountHelper(os.Args[1:])
 	}
 	if filepath.Base(os.Args[0]) == umountHelperName {
-		os.Exit(umountHelper(os.Args[1:]))
+		return umountHelper(os.Args[1:])
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends a stop that takes too long
@@ -37,13 +45,14 @@ func main() {
 	if err != nil {
 		proc.NotifyParent("", err)
 		if code := exitError(0); errors.As(err, &code) {
-			os.Exit(int(code))
+			return int(code)
 		}
 		if !errors.Is(err, context.Canceled) {
-			fmt.Fprintf(os.Stderr, "capstan: %s\n", printable.Message(err.Error(), os.Args))
+			logs.Printf("capstan: %s\n", printable.Message(err.Error(), os.Args))
 		}
-		os.Exit(1)
+		return 1
 	}
+	return 0
 }
 
 func root() *cobra.Command {

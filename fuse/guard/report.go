@@ -3,7 +3,6 @@ package guard
 import (
 	"errors"
 	"fmt"
-	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -16,7 +15,7 @@ func report(dir string, order message) <-chan struct{} {
 	link, err := startReporter(dir, order)
 	order.close()
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "%s: %s: other hosts will wait for the dead mount's session to expire: %v\n", Name, dir, err)
+		logTo(unix.Stderr, "%s: %s: other hosts will wait for the dead mount's session to expire: %v\n", Name, dir, err)
 		close(released)
 		return released
 	}

@@ -60,7 +60,7 @@ func cutList(words []string) (list, rest []string) {
 func restart(dir string, order message, lived time.Duration) bool {
 	r, err := newRestarter(dir, order)
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "%s: %s: %v\n", Name, dir, err)
+		logTo(unix.Stderr, "%s: %s: %v\n", Name, dir, err)
 		return false
 	}
 	if slices.ContainsFunc(r.waiting, follow) {
@@ -106,8 +106,7 @@ func (r *restarter) spawn() (served bool, err error) {
 
 func (r *restarter) logf(format string, args ...any) {
 	at := time.Now().UTC().Format(time.RFC3339)
-	line := fmt.Appendf(nil, "%s %s: %s: %s\n", at, Name, r.dir, fmt.Sprintf(format, args...))
-	_, _ = unix.Write(r.stderr, line) // there is no other place to report to
+	logTo(r.stderr, "%s %s: %s: %s\n", at, Name, r.dir, fmt.Sprintf(format, args...))
 }
 
 // awaitInert returns when a dying process can no longer touch the state or the FUSE descriptor:

@@ -1,5 +1,5 @@
-// Package logs sets up the log of a process: its format, the folding of repeated errors, and
-// reopening after rotation.
+// Package logs sets up the log of a process: its format, the folding of repeated errors, a queue
+// for when the output is blocked, and reopening after rotation.
 package logs
 
 import (
@@ -20,11 +20,17 @@ func New(level string, w io.Writer) (zerolog.Logger, error) {
 		return zerolog.Nop(), fmt.Errorf("log_level: %w", err)
 	}
 	if f, ok := w.(*os.File); ok {
-		if fi, err := f.Stat(); err == nil && fi.Mode()&os.ModeCharDevice != 0 {
-			w = console(w)
-		}
+		w = formatOf(f)(output(f))
 	}
 	return zerolog.New(newFolder(w)).Level(l).With().Timestamp().Logger(), nil
+}
+
+// formatOf returns what turns JSON lines into the format for f.
+func formatOf(f *os.File) func(io.Writer) io.Writer {
+	if fi, err := f.Stat(); err == nil && fi.Mode()&os.ModeCharDevice != 0 {
+		return console
+	}
+	return func(w io.Writer) io.Writer { return w }
 }
 
 // console formats for a terminal. ConsoleWriter quotes fields itself, but not the message.

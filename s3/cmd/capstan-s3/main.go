@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/s3/serving"
 	"github.com/capstan-fs/capstan/internal/app/s3/store"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/logs"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/s3/internal/protocol"
@@ -33,9 +34,11 @@ func main() {
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends a stop that takes too long
 	if err := run(ctx, &o); err != nil {
 		proc.NotifyParent("", err)
-		fmt.Fprintf(os.Stderr, "capstan s3 serve: %s\n", printable.Message(err.Error(), os.Args))
+		logs.Printf("capstan s3 serve: %s\n", printable.Message(err.Error(), os.Args))
+		logs.Flush()
 		os.Exit(1)
 	}
+	logs.Flush()
 }
 
 func run(ctx context.Context, o *serving.Options) (err error) {

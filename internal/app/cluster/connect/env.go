@@ -70,10 +70,15 @@ func NewClusterID() (u wire.UUID) {
 	return u
 }
 
-// Logger returns the logger of a long-running process. From then on SIGHUP reopens its file.
+// Logger returns the logger of a long-running process. From then on SIGHUP reopens its file, and
+// the process never waits long for that file.
 func Logger(level string, w io.Writer) (zerolog.Logger, error) {
+	f, isFile := w.(*os.File)
+	if isFile {
+		logs.Decouple(f)
+	}
 	log, err := logs.New(level, w)
-	if f, ok := w.(*os.File); ok && err == nil {
+	if isFile && err == nil {
 		logs.ReopenOnHangup(f, log)
 	}
 	return log, err
