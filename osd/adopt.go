@@ -31,6 +31,7 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	p.coder.NewInterval()
 	p.lostCount.NewInterval()
 	p.claim.Clear()
+	p.cancelTickets()
 
 	// Operations that are not logged yet end with the interval. Their clients resend them.
 	p.waitActive, p.waitMin, p.waitShards, p.waitReopen, p.parked = nil, nil, nil, nil, nil

@@ -61,8 +61,9 @@ func (p *pg) installDirect(q *op, x *object.Result, m *blockmap.Map) {
 	}
 }
 
-// dequeued deletes the shards that an operation has stored in vain.
+// dequeued deletes the shards that an operation has stored in vain, and frees its room.
 func (q *op) dequeued() {
+	q.cancelTicket()
 	if q.direct != nil {
 		q.direct.Cancel()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
+	"github.com/capstan-fs/capstan/osd/internal/throttle"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -128,6 +129,7 @@ func TestADirectWriteWaitsTenSecondsForABusyHolder(t *testing.T) {
 func TestDirectWritesBeyondTheMemoryLimitAreReplicated(t *testing.T) {
 	const fitting = 171 // of 1.5 MiB each, until 256 MiB are reached
 	w := newCodedTrio(t)
+	w.osds[0].clientGate = throttle.NewGate[wire.Instance](throttle.Limits{Min: 1 << 30, Initial: 1 << 30, Max: 1 << 30})
 	w.oldest = 1
 	for i := range fitting + 2 {
 		w.sendWholeAs(fmt.Sprint(i))

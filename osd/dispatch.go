@@ -2,6 +2,7 @@ package osd
 
 import (
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,7 +20,7 @@ func (p *pg) peerMsg(from wire.OSDID, ev *Event) {
 	if m, ok := ev.Msg.(*wire.ObjFetch); ok { // an OSD that has left may still have a good copy
 		p.repairs.OnFetch(from, m)
 	} else if p.set.Role != acting.None {
-		p.fromPrimary(ev)
+		p.o.intake.receive(p, ev)
 	}
 }
 
@@ -115,9 +116,11 @@ func (p *pg) onAck(from wire.OSDID, m *wire.ReplAck) {
 	case !p.o.rules.acksCount(q):
 		return
 	}
+	p.members.OnAck(q, m.Version, m.Gap || m.Full != space.HasRoom)
 	if p.sender.OnAck(q, m) {
 		p.touch()
 	}
+	p.releaseRoom(from, q.Acked)
 	p.advance(from)
 	p.members.ConsiderAdding(q)
 }

@@ -24,6 +24,7 @@ const (
 	whyDisk    = "disk"
 	whyShards  = "shards"
 	whyClosed  = "closed"
+	whyBacklog = "backlog"
 )
 
 // OpState is an operation that was not answered yet.
@@ -33,7 +34,7 @@ type OpState struct {
 	PG      string   `json:"pg"`
 	Object  string   `json:"object"`
 	Writes  bool     `json:"writes"`
-	Stage   string   `json:"stage"` // map, peering, closed, min_size, queue, lease, heal, disk, shards, log, replica
+	Stage   string   `json:"stage"` // map, peering, closed, min_size, queue, backlog, lease, heal, disk, shards, log, replica
 	SinceMs int64    `json:"since_ms"`
 	On      []WaitOn `json:"on"`
 }
@@ -54,7 +55,7 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 	add := func(q *op, stage string, on []WaitOn) {
 		if len(out) < max {
 			out = append(out, OpState{Client: q.inst.String(), Tid: uint64(q.tid), PG: q.msg.PG.String(), Object: q.msg.Object, Writes: q.muts,
-				Stage: stage, SinceMs: (o.env.Now - q.at) / 1e6, On: on})
+				Stage: stage, SinceMs: o.waitedMs(q.at, q.resumedAt), On: on})
 		}
 	}
 	for _, q := range o.waitMap {
@@ -79,6 +80,8 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 		for _, ob := range p.parked {
 			for i, q := range ob.queue {
 				switch {
+				case ob.queue[0].waitsForRoom():
+					add(q, whyBacklog, p.backlogOn(ob.queue[0]))
 				case i > 0:
 					add(q, "queue", []WaitOn{{"op", wire.NoOSD, fmt.Sprintf("the ops before it on %q, the first of %v", ob.name, ob.queue[0].inst)}})
 				case q.why == whyLease:
@@ -103,10 +106,15 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 				stage = "log"
 			}
 			out = append(out, OpState{Client: e.Client.String(), Tid: uint64(e.Tid), PG: p.id.String(), Object: e.Object, Writes: true, Stage: stage,
-				SinceMs: (o.env.Now - e.ArrivedAt) / 1e6, On: p.commitOn(e.Version)})
+				SinceMs: o.waitedMs(e.ArrivedAt, e.ResumedAt), On: p.commitOn(e.Version)})
 		}
 	}
 	return out
+}
+
+// waitedMs counts anew when an operation leaves the backlog, so that load does not look like a hang.
+func (o *OSD) waitedMs(arrivedAt, resumedAt int64) int64 {
+	return (o.env.Now - max(arrivedAt, resumedAt)) / 1e6
 }
 
 // peeringOn names whom an inactive PG waits for.
@@ -285,6 +293,8 @@ func (p *pg) writeDone(e *pglog.Entry, cause wire.OSDID) {
 		stage, owner = "queue", "ops of the same object before it"
 		switch e.WaitedFor {
 		case "", whyWrite:
+		case whyBacklog:
+			stage, owner = whyBacklog, "earlier writes to the same disks"
 		case whyHeal:
 			stage, owner = "heal", p.memberNames()
 		case whyShards:

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/throttle"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -29,6 +30,8 @@ type op struct {
 	layers    *layerWork
 	shards    *shardFetch
 	direct    *coder.DirectWrite
+	ticket    *throttle.Ticket[wire.Instance] // of a large write
+	resumedAt int64                           // when it left the backlog
 }
 
 func (q *op) waiter() pglog.Waiter { return pglog.Waiter{Conn: uint64(q.conn), Tid: q.tid} }
@@ -175,6 +178,14 @@ func (p *pg) park(ob *objectQueue) {
 
 // run executes the op; false: it must wait, for a lease or an uncommitted entry of its object.
 func (p *pg) run(q *op) bool {
+	done := p.attempt(q)
+	if done || !q.needsTicket() {
+		q.cancelTicket()
+	}
+	return done
+}
+
+func (p *pg) attempt(q *op) bool {
 	o := p.o
 	if o.env.Map.IsBlocklisted(q.inst) {
 		o.reply(q, &wire.OSDReply{Status: wire.OSDBlocklisted})

@@ -13,11 +13,13 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/lease"
+	"github.com/capstan-fs/capstan/osd/internal/membership"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/recovery"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/osd/internal/space"
+	"github.com/capstan-fs/capstan/osd/internal/throttle"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -270,6 +272,11 @@ type OSD struct {
 	order  []*pg // sorted by id
 	dirty  []*pg // with something for Flush to assemble
 
+	clientGate *throttle.Gate[wire.Instance]
+	intake     intake
+	delayed    uint64 // writes that have waited at either
+	progress   membership.Progress
+
 	fetches    map[uint64]*fetching
 	jobs       map[uint64]*job
 	fetchID    uint64
@@ -321,6 +328,9 @@ func Open(cfg Config, st Store, now int64) (*OSD, error) {
 	if !st.Fresh() {
 		o.env.BootLease = now + lease.Span(cfg.LeaseNs)
 	}
+	o.clientGate = throttle.NewGate[wire.Instance](memberWindow)
+	o.intake = newIntake()
+	o.progress = membership.Progress{}
 	o.space = space.New(&o.env, st)
 	o.disk = sched.New(&o.env, o.startJob, cfg.RecoveryBytes)
 	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce, o.cfg.Buffer)
@@ -372,6 +382,10 @@ func (o *OSD) Step(ev *Event) {
 // Flush assembles what the events since the last one left to say. The result is valid until
 // Step or Flush is called again.
 func (o *OSD) Flush() *Effects {
+	if o.lives {
+		o.intake.gate.Dispatch(o.env.Now)
+		o.clientGate.Dispatch(o.env.Now)
+	}
 	for len(o.dirty) > 0 {
 		d := o.dirty
 		o.dirty = nil
@@ -551,11 +565,7 @@ func (o *OSD) keep(ev *Event) {
 	if len(o.later) >= 512 {
 		return
 	}
-	later := *ev
-	if later.Lent {
-		later.Data, later.Lent = slices.Clone(ev.Data), false
-	}
-	o.later = append(o.later, later)
+	o.later = append(o.later, ev.owned())
 }
 
 // route tells which PG and interval a message is about, and the sender's epoch where it says.

@@ -46,7 +46,8 @@ type pg struct {
 	peering   *reconcile.Primary
 	source    *recovery.Source
 	lostCount *lostcount.Counter
-	metMarks  bool // a listing or a read has met lost data
+	admitted  []admittedWrite // oldest first
+	metMarks  bool            // a listing or a read has met lost data
 
 	// The side of members and learners.
 	receiver   *replication.Replica
@@ -84,7 +85,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.coder = p.newCoder()
 
 	p.lostCount = lostcount.New(objects, p.disk)
-	p.members = membership.New(e, set, log, p.leases)
+	p.members = membership.New(e, set, log, p.leases, o.progress)
 	p.sender = replication.NewPrimary(e, set, log)
 	p.peering = reconcile.NewPrimary(e, set, log, objects)
 	p.source = recovery.NewSource(e, recovery.SourceDeps{Set: set, Log: log, Objects: objects, Disk: p.disk,
@@ -172,6 +173,7 @@ func (p *pg) stored(seq uint64) {
 	}
 	switch p.set.Role {
 	case acting.Primary:
+		p.releaseRoom(p.o.cfg.ID, p.log.Durable())
 		p.advance(p.o.cfg.ID)
 	case acting.Member, acting.Learner:
 		p.receiver.Ack()

@@ -13,7 +13,7 @@ import (
 )
 
 // write runs a mutating operation on the newest state and logs its result (§4.3). It returns false
-// if the operation must wait, because it builds on damaged data or its object is being copied.
+// if the operation must wait, for room, for damaged data or for a copy of its object.
 func (p *pg) write(q *op) bool {
 	if p.awaitsRepair(q) || p.repairs.DelaysWrites(q.msg.Object) {
 		q.why = whyHeal
@@ -21,6 +21,10 @@ func (p *pg) write(q *op) bool {
 	}
 	if p.holds.Held(q.msg.Object) {
 		q.why = whyDisk
+		return false
+	}
+	if !p.admit(q) {
+		q.why = cmp.Or(q.why, whyBacklog) // withLayers goes by an earlier reason
 		return false
 	}
 	x, view, ready := p.execWrite(q)
@@ -119,6 +123,7 @@ func (p *pg) logWrite(q *op, x *object.Result) {
 	if o.cfg.Logged != nil {
 		o.cfg.Logged(p.id, e.LogEntry)
 	}
+	p.keepTicket(q, e.Version)
 	p.appendEntry(e)
 }
 
@@ -202,7 +207,7 @@ func (p *pg) newEntry(q *op, x *object.Result, v wire.Version) *pglog.Entry {
 	rec, err := wire.Append(nil, h)
 	must.NoErr(err, "encode entry %v", v)
 	e := &pglog.Entry{LogEntry: h, Rec: rec, Data: q.data, Waiters: []pglog.Waiter{q.waiter()},
-		ArrivedAt: q.at, LoggedAt: p.o.env.Now, WaitedFor: q.why}
+		ArrivedAt: q.at, LoggedAt: p.o.env.Now, WaitedFor: q.why, ResumedAt: q.resumedAt}
 	if e.Changes() {
 		e.Muts = x.Muts
 	}

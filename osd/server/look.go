@@ -105,6 +105,7 @@ type Metrics struct {
 	InFlight    int // operations under way
 	Store       store.Counters
 	Slow        uint64
+	Backlog     osd.Backlog
 
 	CompressedBytes, CompressionSaving uint64 // see osd.OSD.Compressed
 }
@@ -120,6 +121,7 @@ func (d *Daemon) Metrics() (m Metrics) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m.Stats, m.Latency, m.PGs, m.Epoch = d.core.Stats(), *d.core.Latency(), d.core.PGCounts(), d.core.Epoch()
+	m.Backlog = d.core.Backlog()
 	m.Missing = d.core.Missing()
 	m.InFlight = d.core.InFlight()
 	m.CompressedBytes, m.CompressionSaving = d.core.Compressed()

@@ -96,6 +96,8 @@ type Daemon struct {
 	kick   chan struct{}
 	reboot chan struct{}
 
+	pushBack pushBack
+
 	fetcher fetcher
 	disk    diskWatch
 	repl    replNet
@@ -315,6 +317,7 @@ func (d *Daemon) enter(f func(at int64)) {
 		return
 	}
 	d.carryOut(e)
+	d.pushBack.adjust(d.core.Backlog())
 	fetches := d.withConns(room[:0], e.Fetches)
 	if len(fetches) > 0 {
 		d.wg.Add(1)
@@ -498,6 +501,7 @@ type handler struct {
 // Frames implements msgr.Handler. The time is taken after the frames have arrived: a lease
 // that holds now holds at an instant at which their senders were already waiting.
 func (h *handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
+	h.d.pushBack.pass(h.d.ctx, c.Peer().Instance, batch)
 	h.d.prefetch(batch)
 	h.d.enter(func(at int64) {
 		ev := osd.Event{Now: at, Conn: h.id, From: c.Peer().Instance}

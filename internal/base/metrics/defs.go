@@ -79,6 +79,8 @@ var Defs = []Def{
 	d("osd_pgs_split_total", Counter, "osd", "PGs split."),
 	d("osd_splits_unfinished", Gauge, "osd", "PG splits whose object records still move in the background."),
 	d("osd_split_records_moved_total", Counter, "osd", "Object records moved in the background after PG splits."),
+	d("osd_backlog_bytes", Gauge, "osd", "Large writes that wait here until the disks have stored earlier ones."),
+	d("osd_writes_delayed_total", Counter, "osd", "Large writes that had to wait for the disks to store earlier ones."),
 	d("osd_missing_objects", Gauge, "osd", "Objects still to be recovered to this OSD."),
 	d("osd_pgs", Gauge, "osd", "PGs here: primary_active, primary_waiting, member, learner, none.", "state"),
 	d("osd_map_epoch", Gauge, "osd", "Latest OSDMap epoch received."),

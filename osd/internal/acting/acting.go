@@ -34,6 +34,7 @@ type Peer struct {
 	// Confirmed: a member's log is reconciled (§6.3), or a learner has been told where to start.
 	Confirmed bool
 	Copied    bool   // a learner has reported that it lacks nothing
+	Refuses   bool   // it has reported a gap or a full store since its last progress
 	Missing   uint64 // objects that a learner has reported as missing
 
 	Acked, Sent wire.Version

@@ -30,16 +30,17 @@ type Manager struct {
 	mayAdd func() bool // only a primary that has waited its lease out adds anybody (R7)
 	add    func(*acting.Peer)
 
-	env    *env.Env
-	set    *acting.Set
-	log    Log
-	leases Leases
-	up     []wire.OSDID
+	env      *env.Env
+	set      *acting.Set
+	log      Log
+	leases   Leases
+	progress Progress
+	up       []wire.OSDID
 }
 
 // New returns the manager of a PG.
-func New(e *env.Env, set *acting.Set, log Log, leases Leases) *Manager {
-	m := &Manager{env: e, set: set, log: log, leases: leases}
+func New(e *env.Env, set *acting.Set, log Log, leases Leases, progress Progress) *Manager {
+	m := &Manager{env: e, set: set, log: log, leases: leases, progress: progress}
 	m.mayAdd = func() bool { return set.Active }
 	m.add = m.makePending
 	return m
@@ -55,7 +56,7 @@ func (m *Manager) Up() []wire.OSDID { return m.up }
 // learner delays no write, so it stays until the log that is kept for it becomes too long.
 func (m *Manager) DropIfSilent(q *acting.Peer) {
 	e, s := m.env, m.set
-	if e.Now-q.ProgressAt <= e.GraceNs || s.SinceProposal() <= acting.ProposalGapNs {
+	if e.Now-q.ProgressAt <= e.GraceNs || m.busy(q, q.ProgressAt) || s.SinceProposal() <= acting.ProposalGapNs {
 		return
 	}
 	switch {
@@ -75,7 +76,7 @@ func (m *Manager) DropUnleased(since int64) {
 	for _, q := range s.Peers {
 		switch {
 		case !s.Counts(q) || m.leases.Until(q)+e.GraceNs >= e.Now || e.Now-since <= e.GraceNs:
-		case s.SinceProposal() <= acting.ProposalGapNs:
+		case m.busy(q, since), s.SinceProposal() <= acting.ProposalGapNs:
 		case q.Learner:
 			s.ProposeDrop(q, "osd.%d, about to be added, grants no lease", q.ID)
 		default:

@@ -25,6 +25,7 @@ type Entry struct {
 	// waited for in between.
 	ArrivedAt, LoggedAt int64
 	WaitedFor           string
+	ResumedAt           int64 // when it left the backlog, or 0
 }
 
 // Waiter is a client's operation that is answered when an entry commits.

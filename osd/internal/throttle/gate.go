@@ -9,7 +9,7 @@ import (
 // A sender's only write of up to lightBytes is no stream, and an application probably waits for it.
 // It passes unless a window is exceeded by slackBytes.
 const (
-	lightBytes = 256 << 10
+	lightBytes = 1 << 20
 	slackBytes = 8 << 20
 )
 

@@ -39,7 +39,7 @@ type scene struct {
 func newScene() *scene { return &scene{Gate: NewGate[string](Limits{mib, mib, mib})} }
 
 func (s *scene) write(from string, osds ...wire.OSDID) *Ticket[string] {
-	return s.Request(from, mib, osds, 0, func() { s.woken = append(s.woken, from) })
+	return s.Request(from, 4*mib, osds, 0, func() { s.woken = append(s.woken, from) })
 }
 
 func (s *scene) store(t *Ticket[string], osd wire.OSDID) {

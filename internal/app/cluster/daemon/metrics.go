@@ -108,6 +108,8 @@ func osdMetrics(run *osdserver.Daemon) metrics.Source {
 		k.Count("osd_pgs_split_total", m.Stats.Splits)
 		k.Put("osd_splits_unfinished", float64(m.Store.Backlogs))
 		k.Count("osd_split_records_moved_total", m.Store.Rekeyed)
+		k.Put("osd_backlog_bytes", float64(m.Backlog.ClientBytes+m.Backlog.PeerBytes))
+		k.Count("osd_writes_delayed_total", m.Backlog.Delayed)
 		k.Put("osd_missing_objects", float64(m.Missing))
 		for state, n := range m.PGs {
 			k.Put("osd_pgs", float64(n), state)
