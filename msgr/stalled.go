@@ -131,15 +131,21 @@ func (l *link) socket() *net.TCPConn {
 	return socket
 }
 
-// Segments counts the TCP segments with data that the present stream has sent, and those of them that
-// the network has lost. Both wrap around. ok is false if there is no open TCP stream.
-func (c *Conn) Segments() (sent, lost uint32, ok bool) {
+// StreamStats is what the kernel knows of a TCP stream. It does not depend on how busy the processes at
+// its ends are. The counts wrap around.
+type StreamStats struct {
+	Sent      uint32 // segments with data
+	Lost      uint32 // those that were sent again; it falls when one turns out to have been only late
+	RoundTrip time.Duration
+}
+
+// StreamStats describes the present stream. ok is false if that is no open TCP stream.
+func (c *Conn) StreamStats() (_ StreamStats, ok bool) {
 	info := tcpInfo(c.currentLink().socket())
 	if info == nil {
-		return 0, 0, false
+		return StreamStats{}, false
 	}
-	// A segment that has arrived twice was only late, so lost may also fall.
-	return info.Data_segs_out, info.Total_retrans - info.Dsack_dups, true
+	return StreamStats{info.Data_segs_out, info.Total_retrans - info.Dsack_dups, time.Duration(info.Rtt) * time.Microsecond}, true
 }
 
 // tcpInfo returns nil if there is no socket or it is closed, which its reader reports.

@@ -13,9 +13,10 @@ type Finding struct {
 	Evidence string       `json:"evidence"`
 	OSDs     []wire.OSDID `json:"osds,omitempty"`
 
-	// Obstacle says why it is still in service. It is empty for a part in quarantine.
+	// Obstacle says why it is still in service. It is empty for a part that is out.
 	Obstacle string `json:"obstacle,omitempty"`
-	// ProbationSeconds is for how much longer a part in quarantine must pass its probes.
+	// ProbationSeconds is for how much longer a part in quarantine must pass its probes. It is 0
+	// for a part that is out because the monitor does not hear it.
 	ProbationSeconds int64 `json:"probation_seconds,omitempty"`
 }
 
@@ -36,6 +37,25 @@ func (j *Judge) Findings(now int64) []Finding {
 			f.ProbationSeconds = max(1, (j.probationLeft(now, s)+second-1)/second)
 		}
 		findings = append(findings, f)
+	}
+	return append(findings, j.unheardHosts(now)...)
+}
+
+// unheardHosts finds the hosts that seem dead to the monitor, and answer the probes of others.
+func (j *Judge) unheardHosts(now int64) (findings []Finding) {
+	named := map[string]bool{}
+	heardLately := func(d *daemon) bool { return now-d.heardAt < 2*reportLasts }
+	for _, from := range j.roster.all {
+		for _, s := range from.links {
+			to := j.roster.find(s.Peer)
+			answers := to != nil && from.reporting(now) && s.Sent > 0 && !bad(s)
+			if !answers || named[to.host] || slices.ContainsFunc(j.roster.byHost[to.host], heardLately) {
+				continue
+			}
+			named[to.host] = true
+			findings = append(findings, Finding{Kind: Network, Subject: j.nameOf(to, oneHost), OSDs: j.osdsOf(hostPart(to.host)),
+				Evidence: "it answers " + j.nameOf(from, oneHost) + ", but cannot reach the leading monitor at " + j.home})
+		}
 	}
 	return findings
 }

@@ -113,7 +113,7 @@ func (j *Judge) blame(now int64, links []link) bool {
 	var candidates []candidate
 	for _, end := range []*daemon{links[0].to, links[0].from} {
 		for s := range oneDomain + 1 {
-			if s == oneDaemon && standsForItsHost(end, links) {
+			if s == oneDaemon && (anyDegraded || standsForItsHost(end, links)) { // no process loses packets
 				continue
 			}
 			p := j.partOf(end, s)

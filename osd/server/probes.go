@@ -40,7 +40,10 @@ type transferred struct {
 func (m *diskMeter) state() wire.DiskState {
 	ms := func(d time.Duration) uint32 { return uint32(min(d, 24*time.Hour).Milliseconds()) }
 	wait, latency := m.probe.Times()
-	return wire.DiskState{Class: m.class, WaitMs: ms(max(wait, m.store.Stalled())), LatencyMs: ms(latency), BytesPerSecond: m.rate()}
+	if time.Since(m.store.HostFull()) > 2*time.Second { // a full disk must stay in service, to delete
+		wait = max(wait, m.store.Stalled())
+	}
+	return wire.DiskState{Class: m.class, WaitMs: ms(wait), LatencyMs: ms(latency), BytesPerSecond: m.rate()}
 }
 
 func (m *diskMeter) rate() uint64 {

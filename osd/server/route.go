@@ -126,7 +126,7 @@ func (d *Daemon) checkRoutes() {
 	for p, r := range open {
 		if r.conn.Stalled() {
 			p.routeEnded(r.conn, errStalled)
-		} else if r.history.Add(r.conn, 0) && triage.Lossy(r.history.State()) {
+		} else if r.history.Add(r.conn) && triage.Lossy(r.history.State()) {
 			p.routeEnded(r.conn, errLossy)
 		}
 	}
@@ -195,7 +195,7 @@ func (h *routeHandler) probe(ctx context.Context, c *msgr.Conn, probes int) erro
 			}
 			return errors.New("a large message got no answer: check the MTU")
 		}
-		if history.Add(c, 0) && triage.Lossy(history.State()) {
+		if history.Add(c) && triage.Lossy(history.State()) {
 			return errLossy
 		}
 	}

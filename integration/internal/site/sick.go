@@ -20,7 +20,7 @@ type Sickness struct {
 	pair  bool // the other server may be blamed instead
 }
 
-// A server that cannot reach the leading monitor is simply down.
+// A server that nobody hears any more is simply down.
 const unreachable = "NETWORK OSD_DOWN"
 
 // Sicknesses lists the kinds. Those of disks need Options.OSDDisks.
@@ -49,7 +49,7 @@ var NetworkSicknesses = []Sickness{
 		}
 		return c.drop(harness.Path{To: s.Node, Only: "tcp dport " + pick(c, ports...)})
 	}},
-	{Name: "cut-pair", Codes: unreachable, pair: true, begin: func(c Injector, s, other *Server) func() {
+	{Name: "cut-pair", Codes: "NETWORK", pair: true, begin: func(c Injector, s, other *Server) func() {
 		paths := []harness.Path{{From: s.Node, To: other.Node}, {From: other.Node, To: s.Node}}
 		return c.drop(paths[:1+c.Rand.IntN(2)]...)
 	}},

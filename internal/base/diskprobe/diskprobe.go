@@ -48,13 +48,11 @@ func (p *Probe) Run(ctx context.Context, dir, device string, log zerolog.Logger)
 			log.Warn().Err(err).Msg("end the probes of the disk")
 		}
 	}()
-	ticker := time.NewTicker(probeEvery)
-	defer ticker.Stop()
 	for failing := false; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(probeEvery): // also after a slow probe, so that its result is seen
 		}
 		err := p.measure(d.touch)
 		if err != nil && !failing {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -14,10 +15,9 @@ const (
 	leastSamples = 3
 )
 
-// Stream is a connection that counts its TCP segments. Unlike times, those counts do not depend on how
-// busy either host is.
+// Stream is a msgr.Conn.
 type Stream interface {
-	Segments() (sent, lost uint32, ok bool)
+	StreamStats() (msgr.StreamStats, bool)
 }
 
 // History holds the recent samples of one path. The zero value is empty.
@@ -35,22 +35,22 @@ type sample struct {
 	sent, lost uint32
 }
 
-// Add records a round trip, and the segments since the last sample. It reports whether some were lost.
-func (h *History) Add(stream Stream, took time.Duration) bool {
-	if h.stream == nil || took < h.quickest {
-		h.quickest = took
+// Add takes a sample of a stream, and reports whether that has lost segments since the last one.
+func (h *History) Add(stream Stream) bool {
+	stats, ok := stream.StreamStats()
+	if !ok {
+		return false
+	}
+	if h.stream == nil || stats.RoundTrip < h.quickest {
+		h.quickest = stats.RoundTrip
 	}
 	if stream != h.stream {
 		h.stream = stream
 		h.sent, h.lost = 0, 0
 	}
-	s := sample{at: time.Now(), took: took}
-	if sent, lost, ok := stream.Segments(); ok {
-		s.sent = sent - h.sent
-		s.lost = uint32(max(int32(lost-h.lost), 0))
-		h.sent += s.sent
-		h.lost += s.lost
-	}
+	s := sample{at: time.Now(), took: stats.RoundTrip, sent: stats.Sent - h.sent, lost: uint32(max(int32(stats.Lost-h.lost), 0))}
+	h.sent += s.sent
+	h.lost += s.lost
 	h.expire()
 	h.samples = append(h.samples, s)
 	return s.lost > 0

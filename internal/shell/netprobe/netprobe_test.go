@@ -63,21 +63,23 @@ func TestAPeerIsSilentUnlessThatInstanceAnswers(t *testing.T) {
 	})
 }
 
-type counts struct{ sent, lost uint32 }
+type counts struct{ sent, lost, ms uint32 }
 
-func (c *counts) Segments() (sent, lost uint32, ok bool) { return c.sent, c.lost, true }
+func (c *counts) StreamStats() (msgr.StreamStats, bool) {
+	return msgr.StreamStats{Sent: c.sent, Lost: c.lost, RoundTrip: time.Duration(c.ms) * time.Millisecond}, true
+}
 
 func TestHistoryCountsWhatIsRecent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var h History
-		stream := &counts{100, 5}
-		h.Add(stream, time.Millisecond)
+		stream := &counts{100, 5, 1}
+		h.Add(stream)
 		time.Sleep(2 * window)
-		for _, next := range []counts{{110, 7}, {120, 6}, {130, 7}} { // one segment turns out to be only late
+		for _, next := range []counts{{110, 7, 201}, {120, 6, 300}, {130, 7, 250}} { // one segment turns out to be only late
 			*stream = next
-			h.Add(stream, 201*time.Millisecond)
+			h.Add(stream)
 		}
-		h.Add(&counts{10, 1}, time.Second)
+		h.Add(&counts{10, 1, 1000})
 		if got, want := h.State(), (wire.LinkState{Sent: 40, Lost: 3, Losses: 2, DelayMs: 200}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}

@@ -71,7 +71,7 @@ func (p *path) probeOnOneConnection(ctx context.Context) {
 		if c.SendNow(0, &wire.Probe{}, padding) != nil || !answers.await(ctx) {
 			return
 		}
-		if p.answered(c, time.Since(sent)) {
+		if p.answered(c) {
 			lostAt = time.Now()
 		}
 		pause := probeEvery
@@ -100,11 +100,11 @@ func (p *path) restartWait() {
 	}
 }
 
-func (p *path) answered(c *msgr.Conn, took time.Duration) (lostSome bool) {
+func (p *path) answered(c *msgr.Conn) (lostSome bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dueSince = time.Time{}
-	return p.history.Add(c, took)
+	return p.history.Add(c)
 }
 
 func (p *path) state() wire.LinkState {

@@ -49,7 +49,11 @@ func (s *Status) addSick(f triage.Finding) {
 		s.warnFirst(warn(code, f.Subject, "", "%s. Nothing is taken out: %s", f.Evidence, f.Obstacle))
 		return
 	}
-	s.warnFirst(warn(code, f.Subject, "", "%s. It is quarantined until it has passed its probes for %d s more", f.Evidence, f.ProbationSeconds))
+	what := f.Evidence
+	if f.ProbationSeconds > 0 {
+		what += fmt.Sprintf(". It is quarantined until it has passed its probes for %d s more", f.ProbationSeconds)
+	}
+	s.warnFirst(warn(code, f.Subject, "", "%s", what))
 	for _, id := range f.OSDs {
 		explainKeptDown(s.Warnings, id, f.Subject)
 		explainKeptDown(s.ofMaps, id, f.Subject)
@@ -61,7 +65,7 @@ func explainKeptDown(warnings []Warning, id wire.OSDID, sick string) {
 	name := fmt.Sprint("osd.", id)
 	for i, w := range warnings {
 		if w.Code == "OSD_DOWN" && w.Subject == name {
-			warnings[i] = warn(w.Code, name, "repair that; the OSD returns by itself", "%s runs, but is kept down while %s is quarantined", name, sick)
+			warnings[i] = warn(w.Code, name, "repair that; the OSD returns by itself", "%s runs, but is kept down because of the fault of %s", name, sick)
 		}
 	}
 }
