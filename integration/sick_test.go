@@ -20,6 +20,10 @@ func TestWritesGoOnBesideASickServer(t *testing.T) {
 			continue
 		}
 		leader, _ := c.Roles()
+		for _, s := range c.Servers { // after an election their daemons will have to write these again
+			s.Must("rm -f $CAPSTAN_CONF.mons")
+		}
+		client.Must(syncedWrites)
 		patient := k.Begin(in, leader)
 		t.Log(patient.AwaitVerdict())
 		site.AwaitSuccess(t, c.Admin, "capstan config set recovery_rate 500MiB")

@@ -14,18 +14,9 @@ import (
 	"os"
 	"runtime"
 	"syscall"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-)
-
-// io_submit can wait for the file system's journal or a full device queue. The whole process would
-// wait with a call that Go's scheduler is not told of. So such a call is only made for a small write
-// to a disk that has just proved fast. There, telling the scheduler would cost as much as the write.
-const (
-	quickBytes = 64 << 10
-	quickWrite = 2 * time.Millisecond
 )
 
 // request is struct iocb of <linux/aio_abi.h> on a little-endian machine.
@@ -70,7 +61,6 @@ type File struct {
 	step     func(uintptr) bool
 	inFlight bool
 	errno    syscall.Errno
-	fast     bool // the last write took less than quickWrite
 }
 
 // Open opens an existing file. It fails where the kernel has no AIO to spare, and on file systems other
@@ -92,7 +82,7 @@ func Open(path string) (_ *File, err error) {
 	if host.Type != unix.EXT4_SUPER_MAGIC && host.Type != unix.XFS_SUPER_MAGIC {
 		return nil, errors.ErrUnsupported
 	}
-	if BuffersDirectWrites(f.file) { // io_submit itself would wait for the disk, and the whole process with it
+	if BuffersDirectWrites(f.file) { // io_submit itself would wait for the disk
 		return nil, errors.ErrUnsupported
 	}
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, 1, uintptr(unsafe.Pointer(&f.context)), 0); errno != 0 {
@@ -132,9 +122,7 @@ func (f *File) WriteAt(p []byte, off int64) (int, error) {
 	f.request.bytes = uint64(len(p))
 	f.request.offset = off
 	f.errno = 0
-	began := time.Now()
 	err := f.poller.Read(f.step)
-	f.fast = time.Since(began) < quickWrite
 	written := 0
 	switch {
 	case err != nil:
@@ -165,12 +153,10 @@ func (f *File) advance(uintptr) (ended bool) {
 	return !f.inFlight
 }
 
-func (f *File) submit() (errno syscall.Errno) {
-	if f.fast && f.request.bytes <= quickBytes {
-		_, _, errno = unix.RawSyscall(unix.SYS_IO_SUBMIT, f.context, 1, uintptr(unsafe.Pointer(&f.list)))
-	} else {
-		_, _, errno = unix.Syscall(unix.SYS_IO_SUBMIT, f.context, 1, uintptr(unsafe.Pointer(&f.list)))
-	}
+// submit can wait for a frozen file system, its journal or a full device queue. So it must tell Go's
+// scheduler, or the whole process would wait with it.
+func (f *File) submit() syscall.Errno {
+	_, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, f.context, 1, uintptr(unsafe.Pointer(&f.list)))
 	return errno
 }
 

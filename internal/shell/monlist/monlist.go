@@ -7,6 +7,8 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 
@@ -62,10 +64,36 @@ func (l List) Addrs() []string {
 	return addrs
 }
 
-// Remember saves the monitors of m if they have changed.
+// The caller of Remember reads the monitors' messages, and must go on if the disk hangs. A map that is
+// left out because so many saves wait comes again with the next connection.
+const (
+	savePatience = time.Second
+	maxSaves     = 16
+)
+
+var saves atomic.Int32
+
+// Remember saves the monitors of m if they have changed. It waits only briefly for the disk.
 func (l List) Remember(m *clustermap.MonMap) {
+	if l.Conf.Path == "" || saves.Load() >= maxSaves {
+		return
+	}
+	saves.Add(1)
+	saved := make(chan struct{})
+	go func() {
+		defer close(saved)
+		defer saves.Add(-1)
+		l.save(m)
+	}()
+	select {
+	case <-saved:
+	case <-time.After(savePatience):
+	}
+}
+
+func (l List) save(m *clustermap.MonMap) {
 	learned := l.Learned()
-	if l.Conf.Path == "" || slices.Equal(learned, m.Mons) || learned == nil && slices.Equal(AddrsOf(m.Mons), l.Conf.MonAddrs) {
+	if slices.Equal(learned, m.Mons) || learned == nil && slices.Equal(AddrsOf(m.Mons), l.Conf.MonAddrs) {
 		return
 	}
 	b, err := json.Marshal(record{l.Conf.Cluster.String(), l.Conf.MonAddrs, m.Mons})
