@@ -48,3 +48,24 @@ func TestWhyIsShortHoweverMuchIsAsked(t *testing.T) {
 		t.Errorf("of one inode: %+v, %v", list, err)
 	}
 }
+
+func TestWaitsForFileLocksHideNoOtherLongWait(t *testing.T) {
+	w := newWorld(t, 1)
+	a, b := w.client(), w.client()
+	locked, cached := b.create(root, "locked"), b.create(root, "cached")
+	a.lookup(root, "cached")
+	lock := wire.FileLock{Type: wire.LockWrite, End: 1<<63 - 1, Wait: true}
+	for range 2 * maxLongWaits {
+		lock.Owner++
+		b.ask(&wire.Request{Op: wire.OpSetlk, Ino: locked, Lock: lock})
+	}
+	w.quiet()
+	w.now += longWaitNs
+	a.passive = true
+	tid := b.ask(&wire.Request{Op: wire.OpSetattr, Ino: cached, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}})
+	w.quiet()
+	w.r.Clock(w.now + 2*longWaitNs)
+	if list := w.r.LongWaits(); len(list) <= maxLongWaits || list[0].Tid != uint64(tid) {
+		t.Errorf("the long waits are %+v", list)
+	}
+}

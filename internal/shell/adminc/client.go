@@ -70,6 +70,9 @@ type Client struct {
 	Sockets map[string]string // admin sockets on this host, by daemon
 	Dir     string            // above the data directories of those daemons
 
+	// MonCommand asks the leading monitor. It is nil if Net is.
+	MonCommand func(ctx context.Context, words ...string) (json.RawMessage, error)
+
 	// ClientKey is set if Net has a client key. Daemons refuse and log its admin commands, so
 	// callers that can do without an answer should not ask.
 	ClientKey bool

@@ -28,6 +28,7 @@ const quorumTimeout = 2 * time.Second
 func (e *Env) Admin(ctx context.Context, dir string) *adminc.Client {
 	c := localAdmin(dir, e.Conf.Cluster)
 	c.Net = e.Net
+	c.MonCommand = e.MonCommand
 	id := auth.IdentityOf(e.Net)
 	c.ClientKey = id != nil && id.Role == wire.RoleClient
 	c.Maps = sync.OnceValue(func() adminc.Maps {

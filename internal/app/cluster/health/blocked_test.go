@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
+	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/mds"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	"github.com/capstan-fs/capstan/objecter"
@@ -105,5 +106,15 @@ func TestHealthNamesTheEndOfEachChainFirst(t *testing.T) {
 				t.Errorf("want %s; delays clients: %v; got %s", c.want, h.DelaysClients(), h.Text())
 			}
 		})
+	}
+}
+
+func TestAQuarantinedHostIsNotWaitedFor(t *testing.T) {
+	om := &clustermap.OSDMap{OSDs: map[wire.OSDID]clustermap.OSD{0: {ID: 0, Addr: "sick:1"}, 1: {ID: 1, Up: true, Addr: "well:1"}}}
+	s := StatusOf(om, &clustermap.FSMap{})
+	s.maps.Mons = []clustermap.MonInfo{{Name: "sick", Addr: "sick:2"}, {Name: "well", Addr: "well:2"}}
+	s.addSick(triage.Finding{Kind: triage.Network, OSDs: []wire.OSDID{0}})
+	if got := strings.Join(s.outOfService(), " "); got != "osd.0 mon.sick" {
+		t.Errorf("it leaves out %s", got)
 	}
 }

@@ -2,6 +2,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
+	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 )
 
 // Warning is one problem of a cluster, with its remedy.
@@ -81,13 +83,34 @@ func (s *Status) forOneCheck(base *adminc.Client) *adminc.Client {
 	c := *base
 	c.Maps = func() adminc.Maps { return s.maps }
 	c.LongWaits = true
+	c.Pool = cmp.Or(c.Pool, &admin.Pool{})
 	c.Silence = &adminc.Silence{}
 	for _, m := range s.Mons {
 		if m.State == MonSilent {
 			c.Silence.Add(m.Name, fmt.Errorf("%s: %s", m.Name, m.Why))
 		}
 	}
+	for _, name := range s.outOfService() {
+		c.Silence.Add(name, fmt.Errorf("%s: it is out of service", name))
+	}
 	return &c
+}
+
+// outOfService lists the daemons that are not worth waiting for: OSDs that are down, and the monitors and
+// standbys behind a link that is quarantined.
+func (s *Status) outOfService() (names []string) {
+	for _, o := range s.OSDs {
+		if !o.Up {
+			names = append(names, o.Name)
+		}
+	}
+	for name, addr := range s.maps.Addrs() {
+		spare := strings.HasPrefix(name, "mon.") || slices.Contains(s.Standbys, name)
+		if spare && slices.Contains(s.badLinks, netaddr.Host(addr)) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // BeyondMaps returns the warnings that StatusOf does not show: the others of FetchStatus, and those of the
@@ -98,7 +121,6 @@ func BeyondMaps(ctx context.Context, e *connect.Env) (ofStatus, ofDaemons []Warn
 		return nil, nil, err
 	}
 	c := s.forOneCheck(e.Admin(ctx, ""))
-	c.Pool = &admin.Pool{}
 	ofStatus = slices.DeleteFunc(s.Warnings, func(w Warning) bool { return slices.Contains(s.ofMaps, w) })
 	ofDaemons = daemonHealth(ctx, c, nil).warnings
 	ofDaemons = append(ofDaemons, s.upgradeWarnings(ctx, c)...)

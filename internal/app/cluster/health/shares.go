@@ -35,7 +35,8 @@ func (p ShareProblems) Warnings() (warnings []Warning) {
 // DelaysClients reports whether a new client would probably have to wait, or would hasten an eviction.
 func DelaysClients(warnings []Warning) bool {
 	return slices.ContainsFunc(warnings, func(w Warning) bool {
-		return w.Severity == sevError || slices.Contains([]string{"RANK_RECOVERING", "RANK_THROTTLED", "WAITING", "DAEMON_SILENT", "CLIENT_SILENT", "CLIENT_BLOCKED"}, w.Code)
+		return w.Severity == sevError || slices.Contains([]string{"RANK_RECOVERING", "RANK_THROTTLED", "WAITING",
+			"NETWORK", "DISK_HUNG", "DAEMON_SILENT", "CLIENT_SILENT", "CLIENT_BLOCKED"}, w.Code)
 	})
 }
 

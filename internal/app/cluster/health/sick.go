@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/monc"
@@ -57,6 +58,9 @@ func (s *Status) addSick(f triage.Finding) {
 	for _, id := range f.OSDs {
 		explainKeptDown(s.Warnings, id, f.Subject)
 		explainKeptDown(s.ofMaps, id, f.Subject)
+		if f.Kind == triage.Network {
+			s.badLinks = append(s.badLinks, netaddr.Host(s.maps.OSD.OSDs[id].Addr))
+		}
 	}
 }
 

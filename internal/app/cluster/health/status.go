@@ -40,6 +40,7 @@ type Status struct {
 	Coding []mon.PoolCoding `json:"coding,omitempty"`
 
 	maps     adminc.Maps
+	badLinks []string // IP addresses that are quarantined for their network
 	damaged  []Damage
 	ofMaps   []Warning // those of Warnings that the maps alone show
 	launcher advice.Launcher

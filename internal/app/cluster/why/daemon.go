@@ -62,6 +62,9 @@ func (s *snapshot) daemon(name string) *Link {
 	switch err := s.silent[name]; {
 	case pid != 0 && !alive:
 		l.What, l.Do = fmt.Sprintf("does not run (its process %d has ended)", pid), l.Do+"; its log says why it ended"
+	case s.down[name] && s.keptDown[name] != "":
+		l.What = "is down, because " + s.keptDown[name]
+		l.Do = "repair that; the OSD returns by itself"
 	case s.down[name]:
 		l.What, l.Do = "is down", "`capstan health` says why; "+l.Do
 	case err != nil:

@@ -42,6 +42,7 @@ type snapshot struct {
 	addrs        map[string]string  // of the daemons in the maps, those that are down included
 	hosts        map[string]string  // of the OSDs
 	down         map[string]bool    // OSDs that are marked down
+	keptDown     map[string]string  // why, for those in quarantine
 	reconnecting map[int32][]string // by rank, the mounts that it waits for
 	shown        map[*osd.OpState]bool
 }

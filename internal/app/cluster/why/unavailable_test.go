@@ -1,6 +1,8 @@
 package why
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -30,5 +32,21 @@ func TestTheLossOfARackIsExplainedBriefly(t *testing.T) {
 	}
 	if t.Failed() || strings.Count(text, "\n") > osds+2*maxUnavailable || strings.Contains(text, "nothing waits") || strings.Contains(text, "capstan dev") {
 		t.Errorf("why says:\n%s", text)
+	}
+}
+
+func TestAQuarantinedOSDIsNotToBeStarted(t *testing.T) {
+	om := &clustermap.OSDMap{OSDs: map[wire.OSDID]clustermap.OSD{0: {ID: 0}, 1: {ID: 1}}}
+	s := newSnapshot(&adminc.Client{
+		Maps: func() adminc.Maps { return adminc.Maps{OSD: om, FS: &clustermap.FSMap{}} },
+		MonCommand: func(context.Context, ...string) (json.RawMessage, error) {
+			return []byte(`[{"subject":"node1","evidence":"it loses packets","osds":[0]},{"osds":[1],"obstacle":"needed"}]`), nil
+		}})
+	if err := s.askQuarantines(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	text := (&Chains{Unavailable: s.unavailable()}).Text()
+	if !strings.Contains(text, "osd.0: is down, because node1 is quarantined: it loses packets") || strings.Count(text, "start it") != 1 {
+		t.Error(text)
 	}
 }

@@ -61,6 +61,9 @@ func Explain(ctx context.Context, c *adminc.Client, what string, find InodeFinde
 	if s.monErr != nil && c.Net != nil {
 		s.notes = append(s.notes, "ranks and OSDs on other hosts were not asked, because only the monitors know their addresses")
 	}
+	if err := s.askQuarantines(ctx); err != nil {
+		s.notes = append(s.notes, fmt.Sprintf("OSDs that are down may be quarantined: %v", err))
+	}
 	out := &Chains{Question: what, Chains: []*Link{}, Unavailable: s.unavailable()}
 	switch pid, perr := strconv.Atoi(what); {
 	case what == "":
