@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -131,6 +132,11 @@ func TestOneCommitAtATimeBehindLargeWrites(t *testing.T) {
 	done := make(chan error, 10)
 	s.Submit(put("large", 1, 0, fill(64<<10, 'd')), func(err error) { done <- err })
 	<-g.begun
+	testkit.Await(t, "the first commit", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.w.InFlight() == 1
+	})
 	for n := range 5 {
 		s.Submit(put(fmt.Sprint("small", n), uint64(n+2), 0, []byte("behind")), func(err error) { done <- err })
 		time.Sleep(5 * time.Millisecond) // the other committer's chance to do wrong

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -97,10 +98,16 @@ func (b *busyStore) finish(n int64) {
 func (b *busyStore) crash() {
 	b.disk.Crash()
 	b.disk.busy.Unlock()
-	b.Close()
+	if err := b.Close(); err != nil && !errors.Is(err, crashdisk.ErrCrashed) {
+		b.t.Error(err)
+	}
 	b.disk.Recover()
 	b.Store = mustOpen(b.t, "sim", b.o)
-	b.t.Cleanup(func() { b.Close() })
+	b.t.Cleanup(func() {
+		if err := b.Close(); err != nil {
+			b.t.Error(err)
+		}
+	})
 	if err := b.verify(); err != nil {
 		b.t.Error(err)
 	}
