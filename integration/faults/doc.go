@@ -38,7 +38,7 @@
 // that depend on each other, and read them again after later faults. A system call may fail only on
 // a client that is the victim, or with ENOSPC while a disk is full. The run ends with new mounts
 // that read everything, health ok and a clean fsck. A seed repeats the faults, but not their timing
-// within the applications.
+// within the applications. Those slow down once a fault has lasted 3 s, until its repair.
 //
 // A further cluster keeps each kind of fault until `capstan why` names its victim. A new kind needs
 // a pattern in `diagnoses`, in `integration/faults/why_test.go`.

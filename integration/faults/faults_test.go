@@ -38,20 +38,25 @@ func (c cycle) allow(excuse func(*client, error) bool) { c.locked(func() { c.exc
 
 func (c cycle) run(n int, f site.Fault) {
 	began := time.Now()
+	hurry := c.easeOffAfter(3 * time.Second)
 	victim, repair := f.Inject(c.injector())
 	lasts := c.injector().Duration(true)
 	what := fmt.Sprintf("%s cycle %d: %s (%s)", began.Format("15:04:05.000"), n, f.Name, victim)
 	if repair == nil {
 		c.t.Log(what)
+		hurry()
 	} else {
 		c.t.Logf("%s for %.1f s", what, lasts.Seconds())
 		time.Sleep(lasts)
+		hurry()
 		repair()
 	}
 	c.awaitProgress()
 	// The next fault usually meets a cluster that is still recovering.
 	if c.rng.IntN(8) == 0 || f.Name == "full-disk" {
+		hurry := c.easeOffAfter(3 * time.Second)
 		c.cluster.AwaitHealthy()
+		hurry()
 	}
 	c.awaitProgress()
 	c.allow(nil)

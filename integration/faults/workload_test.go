@@ -32,6 +32,7 @@ type workload struct {
 	longest time.Duration // of a step
 	halted  bool
 	running int
+	hurry   chan struct{} // open while the workers take it easy
 }
 
 type worker struct {
@@ -60,10 +61,36 @@ func (w *workload) add(name string, on *client, do step) {
 	go func() {
 		for more := true; more; {
 			time.Sleep(w.pace/2 + time.Duration(rng.Int64N(int64(w.pace))))
+			w.rest()
 			began := time.Now()
 			more = w.record(wk, on, began, do(rng))
 		}
 	}()
+}
+
+// easyPace is added between the steps while a test only waits for a timer. Several clusters would
+// otherwise spend a small machine on steps that meet no change.
+const easyPace = 1500 * time.Millisecond
+
+// easeOffAfter slows the workers down after some time, until the returned function is called.
+func (w *workload) easeOffAfter(d time.Duration) (hurry func()) {
+	ended := make(chan struct{})
+	timer := time.AfterFunc(d, func() { w.locked(func() { w.hurry = ended }) })
+	return func() {
+		timer.Stop()
+		close(ended)
+	}
+}
+
+func (w *workload) rest() {
+	var hurry chan struct{}
+	w.locked(func() { hurry = w.hurry })
+	if hurry != nil {
+		select {
+		case <-hurry:
+		case <-time.After(easyPace):
+		}
+	}
 }
 
 func (w *workload) record(wk *worker, on *client, began time.Time, err error) (more bool) {
