@@ -46,14 +46,15 @@ func TestAMountOutlivesItsLog(t *testing.T) {
 		t.Run(fmt.Sprint("closed=", closed), func(t *testing.T) {
 			r, w, err := os.Pipe()
 			must(t, err)
-			defer r.Close()
-			defer w.Close()
+			defer func() { must(t, w.Close()) }()
 			size, err := unix.FcntlInt(w.Fd(), unix.F_GETPIPE_SZ, 0)
 			must(t, err)
 			_, err = w.Write(make([]byte, size))
 			must(t, err)
 			if closed {
 				must(t, r.Close())
+			} else {
+				defer func() { must(t, r.Close()) }()
 			}
 			m := c.Point()
 			cmd := exec.CommandContext(t.Context(), harness.Binary(t), "mount", "--conf", c.Conf(), "--foreground", "--log-level", "debug", m)
