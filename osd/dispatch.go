@@ -116,7 +116,8 @@ func (p *pg) onAck(from wire.OSDID, m *wire.ReplAck) {
 	case !p.o.rules.acksCount(q):
 		return
 	}
-	p.members.OnAck(q, m.Version, m.Gap || m.Full != space.HasRoom)
+	q.Full = m.Full != space.HasRoom
+	p.members.OnAck(q, m.Version, m.Gap || q.Full)
 	if p.sender.OnAck(q, m) {
 		p.touch()
 	}

@@ -10,8 +10,9 @@ import (
 const (
 	// stuckAfter is for how long the core of an OSD that runs may be silent without a cause.
 	stuckAfter = 10 * second
-	// dropAfter leaves time to find the sick part before a primary drops a member that runs.
-	dropAfter = 9 * second
+	// dropAfter is the last resort against a member that runs, passes its probes and does not answer. It
+	// is four times as long if either disk is loaded.
+	dropAfter = 30 * second
 	// hearAllAfter is when a new leader has had a report of every daemon.
 	hearAllAfter = 2 * second
 )
@@ -142,7 +143,8 @@ func (j *Judge) KeepMember(now int64, primary, member wire.Instance, needed bool
 		return "the primary itself may be at fault"
 	case now < j.calmAt:
 		return "the network as a whole may be at fault"
-	case now-c.dropSince < dropAfter:
+	case slices.ContainsFunc(j.suspects, func(s *suspect) bool { return s.confirmed && !s.common && j.contains(s.part, to) }):
+	case now-c.dropSince < dropAfter || now-c.dropSince < 4*dropAfter && (loaded(to.disk) || loaded(from.disk)):
 		return "it runs, and may only be busy"
 	}
 	return ""

@@ -267,3 +267,24 @@ func TestEveryPairOfHostsAndEveryPortIsProbed(t *testing.T) {
 		}
 	}
 }
+
+// The primary may be the one that is behind, with the member's answers in its queue.
+func TestAMemberThatPassesItsProbesIsDroppedLate(t *testing.T) {
+	for want, f := range map[int]fault{30: {}, 120: slow(everybody, 20<<20)} {
+		w := newWorld(t, small)
+		w.inject(f)
+		pg := w.state.OSD.PGIDs()[0]
+		cfg := w.state.OSD.PGs[pg]
+		primary := w.byAddr[w.state.OSD.OSDs[cfg.Primary].Addr]
+		drop := &wire.PGCAS{PG: pg, Interval: cfg.Interval, From: cfg.Primary, Instance: primary.instance,
+			DropMembers: cfg.InSync[1:2], Silent: true}
+		seconds := 0
+		for ; w.state.OSD.PGs[pg].Interval == cfg.Interval && seconds < 200; seconds++ {
+			w.send(primary, drop)
+			w.run(1)
+		}
+		if seconds != want+1 {
+			t.Errorf("dropped after %d s, want %d", seconds-1, want)
+		}
+	}
+}

@@ -135,7 +135,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.BeaconInterval }},
 	{Name: "osd_lease", Group: "Times", Unit: "s", Def: "2s", Min: "200ms", Max: "1m", Doc: "Length of a PG's read lease. A new primary waits for the old lease to expire.",
 		field: func(c *Config) any { return &c.OSDLease }},
-	{Name: "repl_grace", Group: "Times", Unit: "s", Def: "3s", Min: "500ms", Max: "5m", Doc: "Time a replica has to acknowledge a write. Then the primary proposes to drop it. One that still runs gets 9s more.",
+	{Name: "repl_grace", Group: "Times", Unit: "s", Def: "3s", Min: "500ms", Max: "5m", Doc: "Time a replica has to acknowledge a write. Then the primary proposes to drop it. One that still runs gets 30s more, or 2m under load.",
 		field: func(c *Config) any { return &c.ReplGrace }},
 	{Name: "osd_heartbeat", Group: "Times", Unit: "s", Def: "1s", Min: "100ms", Max: "1m", Doc: "Period of pings between OSDs. A peer is reported after four silent periods.",
 		field: func(c *Config) any { return &c.OSDHeartbeat }},

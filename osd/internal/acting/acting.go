@@ -35,6 +35,7 @@ type Peer struct {
 	Confirmed bool
 	Copied    bool   // a learner has reported that it lacks nothing
 	Refuses   bool   // it has reported a gap or a full store since its last progress
+	Full      bool   // its last acknowledgement has reported a full store
 	Missing   uint64 // objects that a learner has reported as missing
 
 	Acked, Sent wire.Version
@@ -164,7 +165,7 @@ func (s *Set) ProposeDrop(q *Peer, format string, args ...any) {
 // so the monitors may refuse it until they know.
 func (s *Set) ProposeDropSilent(q *Peer, format string, args ...any) {
 	p := s.drop(q, fmt.Sprintf(format, args...))
-	p.Silent = true
+	p.Silent = !q.Full // that explains it
 	s.propose(p)
 }
 
