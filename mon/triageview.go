@@ -37,7 +37,7 @@ func (v *triageView) Hosts() []string {
 	if m := v.current(); v.hosts == nil {
 		hosts := map[string]bool{}
 		for _, o := range m.OSDs {
-			if o.Up {
+			if o.Up || o.In && !m.InstanceEnded(o.Instance) {
 				hosts[triage.HostOf(o.Addr)] = true
 			}
 		}

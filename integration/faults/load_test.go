@@ -24,8 +24,8 @@ func TestLoad(t *testing.T) {
 	c.AwaitHealthy()
 	before := c.Admin.Must(identities)
 	streamer := c.clients[0]
-	streamer.Must("(while [ ! -e stop ]; do dd if=/dev/zero of=mnt/stream bs=1M count=256 conv=notrunc,fsync status=none || exit; " +
-		"echo >>rounds; done; touch stopped) &")
+	streamer.Must("sh -c 'while [ ! -e stop ]; do dd if=/dev/zero of=mnt/stream bs=1M count=256 conv=notrunc,fsync status=none || exit; " +
+		"echo >>rounds; done; touch stopped' &")
 
 	var spinners []*exec.Cmd
 	for range site.Number(t, "LOAD", 20) {

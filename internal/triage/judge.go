@@ -27,7 +27,7 @@ type Cluster interface {
 	Needs([]wire.OSDID) string
 	// Ranks counts those that a host holds.
 	Ranks(host string) int
-	// Hosts lists those with an OSD that is up.
+	// Hosts lists those with an OSD that is up, or has only fallen silent.
 	Hosts() []string
 }
 

@@ -6,7 +6,8 @@ import (
 )
 
 // A leader that misses most hosts is more likely to be at fault than they are. It then takes nobody for
-// dead, and makes way for another monitor. If it still leads after doubtUntil, it decides as usual.
+// dead, and makes way for another monitor. If it still leads after doubtUntil, it decides as usual,
+// and goes on asking to yield.
 const (
 	doubtAfter = 19 * second / 10 // before a rank's lease ends
 	yieldAfter = 3 * second
@@ -66,7 +67,7 @@ func (j *Judge) examineHome(now int64) {
 
 // Yield says why another monitor should lead, or returns "".
 func (j *Judge) Yield(now int64) string {
-	if deaf := j.deafFor(now); yieldAfter <= deaf && deaf < doubtUntil {
+	if deaf := j.deafFor(now); deaf >= yieldAfter {
 		return fmt.Sprintf("it has heard nothing from most servers for %d s", deaf/second)
 	}
 	if s := j.find(hostPart(j.home), Network); s != nil && (s.confirmed || !s.eitherEnd && now >= j.calmAt) {

@@ -20,8 +20,12 @@ const (
 	// deadDisk is the wait from which a monitor takes no more Raft streams. Each would stay open.
 	deadDisk = 30 * time.Second
 
-	abstainFor = 5 * time.Second  // it asks for no votes after yielding
-	yieldPause = 30 * time.Second // between two times, in case no monitor is better off
+	// After yielding it asks for no votes for so long, or until it sees another leader.
+	abstainFor = 30 * time.Second
+	// No monitor may be better off. So the pause after yielding doubles, until one is followed by calm.
+	firstYieldPause   = 4 * time.Second
+	longestYieldPause = 5 * time.Minute
+	yieldCalm         = time.Minute
 )
 
 var errYielded = errors.New("this monitor leaves the leadership to others")
@@ -38,6 +42,12 @@ func (a *abstention) begin(term uint64) {
 	defer a.mu.Unlock()
 	a.term = term
 	a.until = time.Now().Add(abstainFor)
+}
+
+func (a *abstention) end() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.until = time.Time{}
 }
 
 func (a *abstention) mayLead(term uint64) bool {
@@ -61,6 +71,8 @@ func (d *Daemon) diskDelay() time.Duration {
 // watchFitness yields when the core asks for it, or the disk is too slow for a leader.
 func (d *Daemon) watchFitness() {
 	r := d.raft.Load()
+	var pause time.Duration
+	var pauseEnd time.Time
 	for fitAt := time.Now(); ; {
 		reason := ""
 		select {
@@ -74,8 +86,11 @@ func (d *Daemon) watchFitness() {
 		} else if time.Since(fitAt) >= diskPatience-slowDisk {
 			reason = fmt.Sprintf("its disk takes %v for a write", delay.Round(tickEvery))
 		}
+		if leader := d.Leader(); leader != "" && leader != d.cfg.Name {
+			d.parts.trans.abstention.end()
+		}
 		term := r.CurrentTerm()
-		if reason == "" || r.State() != raft.Leader || !d.parts.trans.abstention.mayLead(term) {
+		if reason == "" || time.Now().Before(pauseEnd) || r.State() != raft.Leader || !d.parts.trans.abstention.mayLead(term) {
 			continue
 		}
 		if !d.othersCanElect(term) {
@@ -85,8 +100,11 @@ func (d *Daemon) watchFitness() {
 		d.log.Warn().Str("reason", reason).Msg("leaving the leadership to another monitor")
 		d.parts.trans.abstention.begin(term)
 		d.resign()
-		d.sleep(yieldPause)
-		fitAt = time.Now()
+		pause = min(2*pause, longestYieldPause)
+		if time.Since(pauseEnd) > yieldCalm {
+			pause = firstYieldPause
+		}
+		pauseEnd = time.Now().Add(pause)
 	}
 }
 

@@ -235,6 +235,12 @@ func TestASickLeaderYieldsAndBlamesNobodyElse(t *testing.T) {
 			if !w.yielded || w.state.FS.Ranks[0].Daemon != holder || w.downs[2]+w.downs[4] > 0 {
 				t.Errorf("yielded: %v, rank on %s, marked down: %v", w.yielded, w.state.FS.Ranks[0].Daemon.Addr, w.downs)
 			}
+			w.run(30)
+			w.yielded = false
+			w.run(1)
+			if !w.yielded {
+				t.Error("it no longer asks to yield")
+			}
 		})
 	}
 }
