@@ -1,7 +1,6 @@
 package fuse_test
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -10,8 +9,8 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	raw "github.com/hanwen/go-fuse/v2/fuse"
@@ -32,7 +31,7 @@ type recorder struct {
 	options   []string
 	onWrite   func()
 	onStatfs  func()
-	read      atomic.Int64 // requests of any kind
+	read      requestCounter
 
 	mu       sync.Mutex
 	requests []string
@@ -47,7 +46,7 @@ func runRecorder(t *testing.T, r *recorder) *recorder {
 	}
 	r.RawFileSystem, r.dir = raw.NewDefaultRawFileSystem(), leash.Dir(t, "mnt")
 	srv, err := raw.NewServer(r, r.dir, &raw.MountOptions{DirectMountStrict: true, Options: r.options,
-		Debug: true, Logger: log.New(requestCounter{&r.read}, "", 0)})
+		Debug: true, Logger: log.New(&r.read, "", 0)})
 	must(t, err)
 	go srv.Serve()
 	g, err := guard.Start(r.dir)
@@ -62,16 +61,38 @@ func runRecorder(t *testing.T, r *recorder) *recorder {
 }
 
 // requestCounter counts the lines that go-fuse logs for requests, also for those it does not know.
-type requestCounter struct{ n *atomic.Int64 }
+// It tells threads apart, since signals and other programs on the machine cause requests too.
+type requestCounter struct {
+	mu    sync.Mutex
+	lines []string
+}
 
-func (c requestCounter) Write(line []byte) (int, error) {
-	if bytes.HasPrefix(line, []byte("rx ")) || bytes.HasPrefix(line, []byte("parseRequest")) {
-		c.n.Add(1)
-	}
+func (c *requestCounter) Write(line []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lines = append(c.lines, string(line))
 	return len(line), nil
 }
 
-func (r *recorder) requestsRead() int { return int(r.read.Load()) }
+// requestsOf includes the unknown requests, whose lines name no thread.
+func (r *recorder) requestsOf(thread int) (n int) {
+	r.read.mu.Lock()
+	defer r.read.mu.Unlock()
+	for _, line := range r.read.lines {
+		ours := strings.HasPrefix(line, "rx ") && strings.HasSuffix(line, fmt.Sprintf(" p%d\n", thread))
+		if ours || strings.HasPrefix(line, "parseRequest") {
+			n++
+		}
+	}
+	return n
+}
+
+// forgetRequests starts the counts of requestsOf anew.
+func (r *recorder) forgetRequests() {
+	r.read.mu.Lock()
+	defer r.read.mu.Unlock()
+	r.read.lines = nil
+}
 
 func (r *recorder) note(request string) raw.Status {
 	r.mu.Lock()

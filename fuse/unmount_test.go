@@ -59,11 +59,13 @@ func TestFactF13SyncfsSendsNoRequest(t *testing.T) {
 	fd := r.open(t, unix.O_RDWR)
 	_, err := unix.Write(fd, []byte("x"))
 	must(t, err)
-	before := r.requestsRead()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	r.forgetRequests()
 	must(t, unix.Syncfs(fd))
-	expect(t, "requests of any kind during syncfs", r.requestsRead()-before, 0)
+	expect(t, "requests of any kind during syncfs", r.requestsOf(unix.Gettid()), 0)
 	must(t, unix.Fstatfs(fd, new(unix.Statfs_t)))
-	expect(t, "and with a statfs", r.requestsRead()-before, 1)
+	expect(t, "and with a statfs", r.requestsOf(unix.Gettid()), 1)
 }
 
 // Nor can a daemon delay syncfs by the write-back of a page that it keeps dirty.
@@ -116,10 +118,10 @@ func TestFactP4AppendWaitsForTheInodeWithoutARequest(t *testing.T) {
 	holder, appender := r.open(t, unix.O_WRONLY|unix.O_APPEND), r.open(t, unix.O_WRONLY|unix.O_APPEND)
 	_, first := startCall(func() error { _, err := unix.Write(holder, []byte("x")); return err })
 	<-arrived
-	before := r.requestsRead()
+	r.forgetRequests()
 	thread, second := startCall(func() error { _, err := unix.Write(appender, []byte("x")); return err })
 	awaitLockWait(t, thread, second)
-	expect(t, "requests of any kind from the waiting append", r.requestsRead()-before, 0)
+	expect(t, "requests of any kind from the waiting append", r.requestsOf(thread), 0)
 	close(reply)
 	must(t, errors.Join(<-first, <-second))
 }
