@@ -29,7 +29,7 @@ func (c *Cluster) Secret() string { return c.secret }
 func (c *Cluster) Join() string { return c.join }
 
 // Image is the file that holds the server's disk.
-func (s *Server) Image() string { return filepath.Join(s.Dir, "disk.img") }
+func (s *Server) Image() string { return s.disk.dir + ".img" }
 
 // SetSecrets replaces the content of the host's source.
 func (h Host) SetSecrets(secrets ...string) {
