@@ -206,7 +206,8 @@ func (s *storedFeatures) checkLimits(mnt string) {
 // lower bound, which a busy machine would meet without any limit.
 func (s *storedFeatures) wantSlowed(path string) {
 	t := s.t
-	const block, batch = 32 << 10, storedRateBytes / 2
+	// Each batch alone must meet the limit, since the pauses between them grow.
+	const block, batch = 32 << 10, 3 * storedRateBytes
 	f, err := os.Create(path)
 	must(t, err)
 	start, written := time.Now(), 0
@@ -217,8 +218,7 @@ func (s *storedFeatures) wantSlowed(path string) {
 		}
 		written += batch
 		rows := resultOf[[]mon.RateStatus](t, s.c, "rate", "ls")
-		slowed := slices.ContainsFunc(rows, func(r mon.RateStatus) bool { return r.BytesUsed.Limited > 0 })
-		return slowed && written >= 2*storedRateBytes
+		return slices.ContainsFunc(rows, func(r mon.RateStatus) bool { return r.BytesUsed.Limited > 0 })
 	})
 	if took := time.Since(start); float64(written) > 1.8*storedRateBytes*took.Seconds() {
 		t.Errorf("wrote %d bytes in %v", written, took)
