@@ -468,7 +468,8 @@ type kept[T any] struct {
 	till time.Time
 }
 
-const keepTime = 300 * time.Millisecond
+// keepTime outlasts the pause between two calls of a check, on a busy machine too.
+const keepTime = 10 * time.Second
 
 func (k kept[T]) fresh() bool { return time.Now().Before(k.till) }
 
