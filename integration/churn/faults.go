@@ -73,6 +73,12 @@ func (d *director) revive(victim *site.Client) {
 		victim.Unmount()
 		victim.Mount()
 	}
+	// A successor without a session reports EIO once for each directory that its predecessor knew.
+	const syncDirectories = "find mnt -type d -print0 | xargs -0 sync"
+	if err := site.Shell(victim.Node, syncDirectories); err != nil {
+		d.logf("the first fsync of the directories on %s: %.200v", victim.Name, err)
+		victim.Must(syncDirectories)
+	}
 	d.must(d.judgeEvictions())
 	d.evictions.endExcuse(victim.PIDs(site.AnyProcess))
 }
