@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -171,4 +172,28 @@ func TestAStreamAsksForItsRangeAhead(t *testing.T) {
 			t.Errorf("it asks for %d bytes, and has %d", asked, granted)
 		}
 	})
+}
+
+func TestWriteOfACrashedProcessIsNotStoredTwice(t *testing.T) {
+	for stored, want := range map[string]error{"mine": nil, "next": op.ErrLost, "mi": op.ErrLost} {
+		run(t, besideOthers, func(w *ct.World, h *inode.Handle) {
+			write := func(progress *mountstate.Progress) *ct.Operation {
+				return w.Go(h.Inode, func(o *op.Op) error {
+					o.Progress = progress
+					return w.Files.WriteData(o, h, []byte("mine"), 0, false)
+				})
+			}
+			var progress mountstate.Progress
+			release := w.Objects.Hold()
+			first := write(&progress).Waits()
+			atCrash := progress
+			release()
+			first.Ends(nil)
+
+			w.Objects.Put(7, 0, stored)
+			write(&atCrash).Ends(want)
+			read(w, h, 0, len(stored)).Ends(nil)
+			w.Noted(stored)
+		})
+	}
 }

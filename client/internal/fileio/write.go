@@ -1,6 +1,7 @@
 package fileio
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -91,6 +92,9 @@ func (f *Files) permitWrite(o *op.Op, h *inode.Handle, fl WriteFlags) error {
 // WriteData admits the data of a write() and puts it where it belongs. A wait may change everything,
 // so the checks begin again after each.
 func (f *Files) WriteData(o *op.Op, h *inode.Handle, data []byte, off uint64, appends bool) error {
+	if o.At(mountstate.Storing) {
+		return f.confirmWrite(o, h, data, off)
+	}
 	var charge quota.Charge
 	defer f.Quotas.End(&charge)
 	for {
@@ -98,6 +102,30 @@ func (f *Files) WriteData(o *op.Op, h *inode.Handle, data []byte, off uint64, ap
 			return err
 		}
 	}
+}
+
+// confirmWrite finishes a write that a crashed process was storing. To repeat it could undo what another
+// host has written since. So it succeeds if its data is there, and otherwise fails.
+func (f *Files) confirmWrite(o *op.Op, h *inode.Handle, data []byte, off uint64) error {
+	in := h.Inode
+	r, err := f.Caps.AdmitWrite(o, h, off, uint64(len(data)), false)
+	if err != nil {
+		return err
+	}
+	in.Use.BeginWrite()
+	defer in.EndWrite()
+	life := f.Sessions.Life
+	stored, end, err := f.readObjects(o, in, r)
+	f.Sessions.CheckFence(o, life, err)
+	switch {
+	case err != nil:
+		return err
+	case life != f.Sessions.Life || end < r.End || !bytes.Equal(stored, data):
+		return op.ErrLost
+	}
+	in.Wrote(r)
+	o.Reach(mountstate.Written)
+	return nil
 }
 
 func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, appends bool, charge *quota.Charge) (done bool, err error) {
@@ -138,6 +166,9 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		}
 		o.Reach(mountstate.Written)
 		return true, nil
+	}
+	if !appends && in.Locks.Empty() { // a file lock outlasts the process, and keeps other writers away
+		o.Reach(mountstate.Storing)
 	}
 	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed
 	life, losses := f.Sessions.Life, in.Errors.Seq()

@@ -70,3 +70,6 @@ func (o *Op) Reach(stage mountstate.Stage) {
 		o.Progress.Stage = stage
 	}
 }
+
+// At reports whether the request is at a stage, which a crashed process may have left it in.
+func (o *Op) At(stage mountstate.Stage) bool { return o.Progress != nil && o.Progress.Stage == stage }

@@ -75,6 +75,7 @@ const (
 	Locking                 // Tid may wait for a file lock at Rank
 	Uncertain               // nobody can tell whether it took effect
 	Written                 // the data of a write was accepted
+	Storing                 // it is on its way to the OSDs, where other hosts may read and overwrite it
 )
 
 // Inode is an inode that the kernel knows or knew, with its last known attributes.
