@@ -18,6 +18,11 @@ const holdBudget = 10 * time.Second
 func (d *director) inject(f site.Fault, mayBeLong bool) {
 	injector := site.Injector{Cluster: d.cluster, Rand: d.rng, Warn: d.expect}
 	injector.AwaitProgress = func() { d.crew.awaitOperations(2) }
+	if strings.HasPrefix(f.Name, "sick-") {
+		// The workers must go on without that server, and writes wait while a PG is below min_size.
+		d.setThinMinSize(1)
+		defer d.setThinMinSize(2)
+	}
 	victim, repair := f.Inject(injector)
 	lasts := injector.Duration(mayBeLong)
 	d.logf("%s (%s)", f.Name, victim)
@@ -31,6 +36,13 @@ func (d *director) inject(f site.Fault, mayBeLong bool) {
 	d.endHarm()
 	d.crew.awaitOperations(5)
 	d.checkEvictions()
+}
+
+func (d *director) setThinMinSize(replicas int) {
+	if !d.t.Failed() {
+		d.cluster.AwaitHealthy()
+		d.cluster.Admin.Must(fmt.Sprintf("capstan pool set %s min_size %d", thinPool, replicas))
+	}
 }
 
 // expect tells the workers what the next fault may do. It first syncs the mounts, so that only later
