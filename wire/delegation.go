@@ -25,7 +25,7 @@ type Delegation struct {
 }
 
 // Vacate asks a client that does not use a directory to release its caps there, because another wants
-// it delegated.
+// it delegated. Before an export the directory is 0, and the client releases all that it does not use.
 type Vacate struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Inos     []Ino    // the directory, and then inodes in it

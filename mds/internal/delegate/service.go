@@ -48,7 +48,7 @@ func (s *Service) Apply(q *request.Request) errno.Code {
 	p, dir := s.Requests, q.In
 	l, known := s.Layouts.Inherited(dir)
 	switch held := issuer.Delegate(dir) != nil; {
-	case !known || s.strained(q) || p.Sessions.Quiet() || p.Subtrees.NumExports() > 0:
+	case !known || s.strained(q) || p.Sessions.Quiet() || p.Subtrees.Affects(dir):
 		return errno.EBUSY
 	case !held && !s.alone(q, dir):
 		s.vacate(dir, q.Session)

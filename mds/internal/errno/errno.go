@@ -33,6 +33,7 @@ const (
 	ENOTEMPTY    Code = 39
 	ENODATA      Code = 61
 	EOPNOTSUPP   Code = 95
+	ETIME        Code = 62
 	ETIMEDOUT    Code = 110
 	EINPROGRESS  Code = 115
 	ESTALE       Code = 116

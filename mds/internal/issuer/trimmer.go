@@ -104,6 +104,13 @@ func (t *RangeTrimmer) tick() {
 	}
 }
 
+// TrimNow removes the unused ranges of a file, whatever the rate.
+func (t *RangeTrimmer) TrimNow(in *cache.Inode) {
+	if t.mayTrim(in) {
+		t.caps.TrimRanges(in)
+	}
+}
+
 // mayTrim reports whether a queued file may still have an unused range.
 func (t *RangeTrimmer) mayTrim(in *cache.Inode) bool {
 	return len(in.Rec.Ranges) > 0 && in.Primary() != nil && t.caps.Subtrees.FrozenBy(in) == nil && !in.IsStray() && t.caps.Env.Active()

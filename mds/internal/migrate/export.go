@@ -55,6 +55,7 @@ type export struct {
 	attempt             uint64
 	path                string
 	frozenAt, offeredAt int64
+	queueNs             int64 // how long messages waited at the rank before the freeze
 	late                bool
 	fragOf              *cache.Dir      // FragOf at the time of the freeze
 	busy                []*cache.Inode  // may still be in use
@@ -151,7 +152,7 @@ func (m *Migrator) Plan(q *request.Request, to wire.Rank, pin int32, options Opt
 		x = &export{Migrator: m, q: q.Ref(), options: options, pin: pin}
 		x.Export = subtree.Export{Root: q.In, To: to, Req: q.ID()}
 		x.restart(0)
-		m.exports[q.Ino] = x
+		m.exports[q.Ino], m.byRoot = x, nil
 		m.Subtrees.BeginExport(&x.Export)
 	}
 	if x.Req != q.ID() {
@@ -184,7 +185,11 @@ func (x *export) prepare() errno.Code {
 		if !x.recallIdle() {
 			return x.q.Park("caps that nobody uses come back")
 		}
-		x.phase, x.trimDue = Flushing, true
+		if x.needsAnotherRound() {
+			x.q.Requeue()
+			return x.q.Park("caps that nobody uses come back")
+		}
+		x.phase, x.trimDue = Flushing, x.trimDue || !x.isSmall()
 		fallthrough
 	case Flushing:
 		if x.trimDue || !x.trimmed() && x.Env.Now < x.deadline() {
@@ -324,6 +329,7 @@ func (x *export) cancel() {
 
 func (x *export) end(committed bool) {
 	delete(x.exports, x.Root.Ino())
+	x.byRoot = nil
 	x.Subtrees.EndExport(&x.Export)
 	x.Env.Timers.Stop(&x.timer)
 	x.Root.Freezing = false

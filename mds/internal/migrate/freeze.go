@@ -38,6 +38,7 @@ func (x *export) freeze() errno.Code {
 	}
 	x.phase, x.attempt, x.busy, x.fragOf = Draining, x.Env.NewID(), inodes, x.FragOf()
 	x.frozenAt, x.path = x.Env.Now, x.Ancestors.Path(x.Root)
+	x.queueNs = x.Delay.Ns()
 	x.Root.Frozen, x.Root.Freezing = true, false
 	x.countFrozenFrag(+1)
 	var ok bool

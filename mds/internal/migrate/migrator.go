@@ -92,6 +92,7 @@ type Migrator struct {
 	Delay  subtree.Delay
 
 	exports   map[wire.Ino]*export
+	byRoot    []*export      // see sorted
 	exported  []*cache.Inode // roots that leave the cache once their requests have ended
 	callbacks waits.List     // of ended moves
 	trimmedAt journal.Pos    // the journal's end after the last trim of this step

@@ -13,7 +13,9 @@ import (
 // Options say how much an export may disturb.
 type Options struct {
 	Patient   bool // it may exceed Config.FreezeNs
-	Balancing bool // it must go in one piece, and take no pinned directory along
+	Balancing bool // it must take no pinned directory along
+	// Deadline ends it unless it is frozen by then; 0: never. Pieces that have gone stay there.
+	Deadline int64
 }
 
 // Move is an export that the rank itself wants. It changes no pin. An imported subtree goes by way
@@ -47,6 +49,7 @@ var reasons = map[errno.Code]string{
 	errno.EPERM:     "there is a pinned directory below it",
 	errno.EAGAIN:    "the other rank is not active",
 	errno.E2BIG:     "there are too many names below it",
+	errno.ETIME:     "it has taken too long",
 	errno.ENOSPC:    "the OSDs are full",
 	errno.ETIMEDOUT: "it would have stood still for longer than the freeze budget (mds_freeze_budget)",
 }
@@ -81,6 +84,8 @@ func (m *move) Plan(q *request.Request) (e errno.Code) {
 		e = errno.EBUSY
 	case !begun && !m.Env.PeerActive(next):
 		e = errno.EAGAIN // only a pin waits for a failover
+	case m.Deadline != 0 && m.Env.Now >= m.Deadline && m.Phase(m.Ino) < Draining:
+		e = errno.ETIME
 	case m.Log.Full():
 		e = errno.ENOSPC
 	default:

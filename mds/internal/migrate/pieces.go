@@ -33,7 +33,7 @@ func (x *export) shrink() errno.Code {
 		return errno.OK
 	}
 	retiring := !x.Env.InService(x.To) // it takes no pieces, but will pass the dentry on
-	if !x.options.Balancing && !retiring && len(x.pieces.refused) < maxRefused {
+	if !retiring && len(x.pieces.refused) < maxRefused {
 		for _, in := range x.choosePieces() {
 			x.sendPiece(in)
 		}
@@ -48,8 +48,6 @@ func (x *export) shrink() errno.Code {
 		return errno.ENOSPC
 	case x.pieces.lastError != errno.OK || retiring:
 		return errno.EBUSY
-	case x.options.Balancing:
-		return errno.E2BIG
 	}
 	return x.split()
 }
@@ -122,6 +120,8 @@ func (x *export) choosePieces() (batch []*cache.Inode) {
 	for _, n := range x.measure() {
 		switch n.chosen = n.parent.chosen; {
 		case n.chosen, slices.Contains(x.pieces.refused, n.in.Ino()):
+		case x.options.Balancing && n.in.Rec.ExportPin() != 0:
+			n.chosen = true // nothing below it may go
 		case !n.in.IsFrag() && x.pieces.done >= maxPieces:
 		case n.in.IsFrag() && large == nil && n.entries > 0 && (n.partial || n.entries > room):
 			large = n.in

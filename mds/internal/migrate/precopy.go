@@ -32,12 +32,16 @@ type precopy struct {
 	lastAnswer int64
 	nextScan   int64
 	scanDue    bool
+	bulk       bulkRelease
+	held       int // files that had caps when this round began
 }
 
 func (p *precopy) open() int { return len(p.caps) + len(p.leases) }
 
 func (p *precopy) deadline(now int64) int64 {
 	switch {
+	case len(p.bulk.asked) > 0:
+		return p.bulk.nextScan
 	case p.scanDue:
 		return p.nextScan
 	case len(p.inodes)+len(p.dentries) > 0 && p.open() < p.window.Size():
@@ -82,18 +86,55 @@ func (x *export) beginPrecopy() errno.Code {
 	} else if e != errno.OK {
 		return e
 	}
-	p := &x.precopy
-	p.inodes, p.secondPass, p.window, p.lastAnswer = inodes, inodes, x.Delay.Window(x.Env.Now), x.Env.Now
+	x.beginRound(inodes)
 	for _, dn := range x.bounds {
 		x.announce(x.Subtrees.Get(dn.Ino()))
 	}
 	x.phase, x.Root.Freezing = Recalling, true
+	x.trimDue = x.isSmall()
 	return errno.OK
+}
+
+func (x *export) beginRound(inodes []*cache.Inode) {
+	p := &x.precopy
+	p.inodes, p.secondPass, p.window, p.lastAnswer = inodes, inodes, x.Delay.Window(x.Env.Now), x.Env.Now
+	p.held = countHeld(inodes)
+	x.askForReleases(inodes)
+}
+
+// isSmall reports whether the freeze can flush what the recall changes. The rest of the journal is then
+// flushed during the recall, and not after it.
+func (x *export) isSmall() bool { return x.reader.entries <= x.Config.Entries/32 }
+
+func countHeld(inodes []*cache.Inode) (n int) {
+	for _, in := range inodes {
+		if slices.ContainsFunc(in.Caps.All(), unwanted) {
+			n++
+		}
+	}
+	return n
+}
+
+// needsAnotherRound begins one if clients have got many new caps during the last. Otherwise the freeze
+// would have to wait for those. Rounds go on only while they become shorter.
+func (x *export) needsAnotherRound() bool {
+	inodes, e := x.walk()
+	x.Env.Work(len(inodes))
+	held := countHeld(inodes)
+	if e != errno.OK || held <= subtree.MinWindow || held > x.precopy.held*3/4 {
+		return false
+	}
+	x.beginRound(inodes)
+	return true
 }
 
 // recallIdle fills the window. It reports whether all answers have come, or clients have gone silent.
 func (x *export) recallIdle() bool {
 	p := &x.precopy
+	if x.awaitsReleases() {
+		p.lastAnswer = x.Env.Now
+		return false
+	}
 	p.collect(x.Env.Now)
 	silent := x.Env.Now-p.lastAnswer >= precopyTimeoutNs
 	for n := 0; p.open() < p.window.Size() && n < precopyBatch; n++ {
@@ -124,6 +165,9 @@ func (x *export) visit(in *cache.Inode) {
 		if !capsReturned(in) {
 			p.caps = append(p.caps, in)
 		}
+	}
+	if p.secondPass == nil {
+		x.Caps.Trimmer.TrimNow(in) // or the freeze would have to journal and flush that
 	}
 	p.dentries = x.leasedIn(in)
 }

@@ -14,12 +14,13 @@ import (
 // waiting for it, through other ranks.
 const MaxFreezeNs = 10e9
 
+// sorted lists the exports by their roots. The list stays the same when exports begin or end.
 func (m *Migrator) sorted() []*export {
-	if len(m.exports) == 0 {
-		return nil
+	if m.byRoot == nil && len(m.exports) > 0 {
+		order := func(a, b *export) int { return cmp.Compare(a.Root.Ino(), b.Root.Ino()) }
+		m.byRoot = slices.SortedFunc(maps.Values(m.exports), order)
 	}
-	byRoot := func(a, b *export) int { return cmp.Compare(a.Root.Ino(), b.Root.Ino()) }
-	return slices.SortedFunc(maps.Values(m.exports), byRoot)
+	return m.byRoot
 }
 
 // Run continues the exports that can go on, cancels those whose request has ended, and reports the
@@ -34,7 +35,8 @@ func (m *Migrator) Run() {
 			x.phase, x.refusal = Answered, errno.EBUSY
 		}
 		x.late = x.late || passed(x.freezeDeadline())
-		if x.q.Alive() && (x.late || x.canAdvance() || !m.mayImport(x.Root, x.To) && x.To != m.Env.Rank) {
+		overdue := x.phase < Draining && passed(x.options.Deadline)
+		if x.q.Alive() && (x.late || overdue || x.canAdvance() || !m.mayImport(x.Root, x.To) && x.To != m.Env.Rank) {
 			x.q.Requeue()
 		}
 	}
@@ -104,7 +106,7 @@ func (x *export) freezeDeadline() int64 {
 	case !x.Root.Frozen:
 		return 0
 	case x.hasBudget():
-		return x.frozenAt + x.Config.FreezeNs + 2*x.Delay.Ns()
+		return x.frozenAt + x.Config.FreezeNs + 2*x.queueNs
 	case x.phase == Answered || x.lockDeadline() != 0:
 		return 0
 	}
@@ -116,7 +118,7 @@ func (x *export) freezeDeadline() int64 {
 func (m *Migrator) Trim() {
 	m.trimmedAt = 0
 	for _, x := range m.sorted() {
-		if !x.trimDue && (x.phase == Flushing || x.phase == Trimming) {
+		if !x.trimDue && (x.phase == Flushing || x.phase == Trimming || x.phase == Recalling && x.Log.Start() < x.trimTo) {
 			m.Log.ExpireSoon() // the new segment may be durable by now
 		}
 		if !x.trimDue || !x.q.Alive() {
@@ -125,7 +127,7 @@ func (m *Migrator) Trim() {
 		x.trimDue = false
 		m.Stats.PropagateAll()
 		switch {
-		case x.phase == Flushing:
+		case x.phase <= Flushing:
 			x.trimTo = m.trim()
 		case len(m.Stats.Loading()) > 0:
 			x.phase, x.busy, x.q.Reason = Draining, nil, "recursive statistics are being read"

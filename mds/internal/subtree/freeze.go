@@ -109,6 +109,16 @@ func (t *Table) WhenThawed(c *cache.Cache, m *Row, fn func()) bool {
 	return x != nil
 }
 
+// Affects reports whether an export moves a directory, or one of its entries or fragments.
+func (t *Table) Affects(dir *cache.Inode) bool {
+	for _, x := range t.exports {
+		if above := x.Root.Parent(); above == dir || above != nil && x.Root.IsFrag() && above.Parent() == dir {
+			return true
+		}
+	}
+	return t.above(dir, func(root *cache.Inode) bool { return t.exports[root.Ino()] != nil }) != nil
+}
+
 // NumExports counts the exports in progress.
 func (t *Table) NumExports() int { return len(t.exports) }
 

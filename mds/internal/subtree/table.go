@@ -208,3 +208,6 @@ func (t *Table) Check(c *cache.Cache) {
 		}
 	}
 }
+
+// MaxRows limits what ephemeral pins and the balancer add to the table. Every journal segment repeats it.
+const MaxRows = 4000
