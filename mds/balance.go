@@ -11,7 +11,7 @@ func (r *Rank) initBalancer() {
 	cfg := balancer.Config{Interval: r.cfg.BalanceNs, MinGain: r.cfg.BalanceGain, MinLoad: r.cfg.BalanceLoad,
 		Watch: !r.cfg.Balance, Spread: r.cfg.BalanceNames}
 	r.balancer = rebalance.New(cfg, rebalance.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers, Load: r.heat,
-		Migrator: r.migrator, Pins: r.placer, Path: r.replicas.Ancestors.Path, Distribute: r.distributor.Start})
+		Migrator: r.migrator, Pins: r.placer, Path: r.replicas.Ancestors.Path, Distribute: r.distributor.StartWith})
 }
 
 // TurnBalancer turns it on or off until this life of the rank ends; false: another rank decides.
@@ -42,6 +42,11 @@ func (r *Rank) BalanceState() BalanceState {
 func (r *Rank) Load() (load float64, did balancer.Counts) {
 	load, _ = r.heat.Total(r.env.Now)
 	return load, r.balancer.Planner.Counts()
+}
+
+// CacheUse returns the part of the cache's budget that is in use, and whether that is too small.
+func (r *Rank) CacheUse() (used float64, missing bool) {
+	return float64(r.cache.Used()) / float64(r.cache.Limit()), r.balancer.Missing()
 }
 
 // loadHost implements load.Host.

@@ -27,7 +27,7 @@ func balanced(t *testing.T, seed int64, n int) *ranks {
 // busy keeps two users at work in directories, about a third of a processor for each, until cond holds.
 func (rk *ranks) busy(us []*user, dirs []wire.Ino, cond func() bool) bool {
 	rk.t.Helper()
-	for i := range 3000 {
+	for i := range 6000 {
 		if cond() {
 			return true
 		}

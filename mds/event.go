@@ -78,4 +78,9 @@ type Event struct {
 	Identity *wire.Identity // FromSession: the key of its connection; nil: none
 	More     bool           // another event follows at once, and may share this one's journal write
 	Reason   string
+
+	// LastStepNs is how long the previous step took. With 0, the rank assumes a fixed time for each request.
+	LastStepNs int64
+	// BusyNs is how long the daemon was busy, also outside of steps, since it last said so.
+	BusyNs int64
 }

@@ -58,11 +58,12 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 func BenchmarkHeat(b *testing.B) {
 	br := newBench(b)
 	r := br.r
-	cost := load.Request{Dir: wire.RootIno, Counter: &r.cache.Inode(wire.RootIno).Dir().Load}
+	cost := load.Work{Dir: wire.RootIno, Counter: &r.cache.Inode(wire.RootIno).Dir().Load}
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := 0; i < b.N; i++ {
 		r.env.Now += 100_000
-		r.heat.Add(r.env.Now, cost)
+		r.heat.Add(cost)
+		r.heat.EndStep(r.env.Now, 10_000, 0)
 	}
 }

@@ -104,7 +104,7 @@ func (r *Rank) listSubtrees(loads bool) []Subtree {
 		s := Subtree{Ino: ino.String(), Path: path}
 		_, s.From, _ = strings.Cut(name, "/")
 		if c := (loadHost{r}).Counter(ino); loads && c != nil {
-			_, s.Load = r.heat.Of(c)
+			s.Load = r.heat.Of(c).Subtree
 		}
 		list = append(list, s)
 	}

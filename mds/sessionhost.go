@@ -75,6 +75,7 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 	case *wire.SessionClose:
 		r.sessions.Close(s, ev.Tid)
 	case *wire.CapUpdate:
+		r.requests.AccountUpdate(m)
 		r.caps.OnUpdate(s, m)
 	case *wire.CapRelease:
 		r.caps.OnRelease(s, m)

@@ -2,7 +2,6 @@ package mds
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -281,7 +280,7 @@ func TestTheClosestWordDecides(t *testing.T) {
 	rk.fsck("in the end")
 }
 
-// What ephemeral pins have placed the balancer leaves alone, at the rank that gave it and at the one that has it; and a rank
+// What ephemeral pins have placed is known as such, at the rank that gave it and at the one that has it; and a rank
 // that died before it had placed everything goes on.
 func TestEphemeralPinsOutliveARank(t *testing.T) {
 	rk := newRanks(t, 1, 2)
@@ -304,8 +303,8 @@ func TestEphemeralPinsOutliveARank(t *testing.T) {
 		if want := placement.RankFor(d, 2); own != want {
 			t.Errorf("directory %d is at mds.%d, belongs to mds.%d", i, own, want)
 		}
-		if in := rk.w[own].r.cache.Inode(d); in != nil && !strings.Contains(rk.w[own].r.placer.Holds(in), "place") {
-			t.Errorf("directory %d may be moved on: %q", i, rk.w[own].r.placer.Holds(in))
+		if in := rk.w[own].r.cache.Inode(d); in != nil && !rk.w[own].r.placer.Hashed(in) {
+			t.Errorf("directory %d does not count as placed", i)
 		}
 	}
 	rk.fsck("in the end")

@@ -22,6 +22,7 @@ func (r *Rank) Step(ev Event) *Effects {
 	if ev.Muted {
 		r.env.MutedAt = r.env.Now
 	}
+	r.heat.EndStep(r.env.Now, ev.LastStepNs, ev.BusyNs)
 	r.dispatch(&ev)
 	r.recovery.Continue()
 	r.settle()

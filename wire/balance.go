@@ -24,9 +24,31 @@ type RankLoad struct {
 	Load     uint64
 	Changes  uint64
 	Dirs     []DirLoad
+
+	Measures *RankMeasures `wire:"optional,5"`
 }
 
-// MaxLoadDirs bounds the directories of a report.
+// RankMeasures is the part of a report that ranks send since they measure their load.
+type RankMeasures struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Requests uint64   // in 1000 s
+	Updates  uint64   // those of them that change something
+	Capacity uint64   // inodes that the cache can hold
+	Missing  bool     // the cache is full, and requests wait for the OSDs
+	Dirs     []DirMeasures
+}
+
+// DirMeasures completes the DirLoad with the same index.
+type DirMeasures struct {
+	_msgpack       struct{} `msgpack:",as_array"`
+	Changes        uint64   // the part of Load that changes something
+	SeveralWriters bool
+	Distributed    bool // it stays only because other ranks have fragments of it
+	Entangled      bool // it stays only because files often move in or out of it
+	Fragment       bool
+}
+
+// MaxLoadDirs bounds the directories in the report of a rank that is not busy.
 const MaxLoadDirs = 64
 
 // DirLoad is one of them. Up is the next one above it in the report, 0 without one. Load has all below it that
@@ -52,6 +74,9 @@ type MoveDir struct {
 	To       Rank
 	Why      string
 	Rule     bool
+
+	// Warm follows a move. It asks rank To itself to read the subtree into its cache, and gets no answer.
+	Warm bool `wire:"optional,5"`
 }
 
 // SpreadDir asks the rank that has a directory to let these ranks, itself among them, have its names together.

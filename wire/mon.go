@@ -243,6 +243,11 @@ type MDSBeacon struct {
 
 	CanFollow bool `wire:"optional"` // as a standby it follows the journal that the ack names
 	Follows   Rank `wire:"optional"` // the rank whose journal it follows, plus 1; 0: none
+
+	LoadPercent  uint8  `wire:"optional,5"` // of the rank
+	MissesCache  bool   `wire:"optional,5"` // as in RankMeasures
+	CachePercent uint8  `wire:"optional,5"` // of its budget
+	Cores        uint16 `wire:"optional,5"` // of the daemon's host or container
 }
 
 // MDSBeaconAck acks beacon Seq (rule LS: only by a confirmed leader and only to a holder

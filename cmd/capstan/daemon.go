@@ -156,7 +156,7 @@ func mdsCmd() *cobra.Command {
 			}
 			lean.Run(cmd.Context(), 0)
 			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
-				return daemon.StartMDS(cmd.Context(), e, name, orSetting(data, c.MDSData), cmp.Or(at, listen, c.MDSListen, netaddr.ForMDS()))
+				return daemon.StartMDSAlone(cmd.Context(), e, name, orSetting(data, c.MDSData), cmp.Or(at, listen, c.MDSListen, netaddr.ForMDS()))
 			})
 		}}
 	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "session_validity", "revoke_deadline", "beacon_interval", "mds_recovery_budget", "mds_standby_replay", "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "object_size")

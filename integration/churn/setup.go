@@ -32,6 +32,7 @@ const (
 var settings = fmt.Sprintf(`object_size = %d
 ec_after = "500ms"
 revoke_deadline = "2m"
+mds_balance_min_load = 1
 %s`, objectBytes, absence.Settings)
 
 // fewPGs keeps the pools from growing with the servers. Idle PGs cost CPU time.

@@ -31,7 +31,7 @@ func (c *Config) fill() {
 const (
 	settle   = 4  // after a plan, until its loads can be measured: of what was before 1/16 is left in them
 	hold     = 30 // how long a directory stays after its first move
-	retry    = 6  // … and after it could not be moved
+	retry    = 4  // … and after it could not be moved
 	patience = 60 // for the end of a move
 	keep     = 100
 )
@@ -124,7 +124,6 @@ func (b *Balancer) Look(now Time, ranks []Rank, blocked string) []Move {
 			b.counts.Undone++
 			return b.begin(now, back)
 		}
-		return nil // the next look may plan again
 	}
 	if now.Mono < b.rest && !b.cfg.Watch {
 		b.said = fmt.Sprintf("together the ranks did less after plan %d: nothing is planned for %d s more", b.plan.Undoes, (b.rest-now.Mono+999e6)/1e9)
@@ -233,27 +232,6 @@ func (b *Balancer) forget(now int64) {
 			delete(b.held, ino)
 		}
 	}
-}
-
-// stays says why a directory of a rank must not be moved now; empty: it may.
-func (b *Balancer) stays(r *Rank, d *Dir, now int64) string {
-	if d.Stays != "" {
-		return d.Stays
-	}
-	for at := d; at != nil; at = r.dir(at.Up) {
-		if h := b.held[at.Ino]; h != nil && now < h.until {
-			if at != d {
-				return fmt.Sprintf("%s is above it, and %s", at.Path, h.why)
-			}
-			return h.why
-		}
-	}
-	for i := range r.Dirs { // it would go along
-		if x := &r.Dirs[i]; x.Stays != "" && r.below(x.Ino, d.Ino) {
-			return fmt.Sprintf("%s is below it, and %s", x.Path, x.Stays)
-		}
-	}
-	return ""
 }
 
 // State is what `capstan balance` shows.

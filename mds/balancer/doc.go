@@ -8,55 +8,47 @@
 // A plan is one deal: directories with more clients than a rank's fair share are divided over idle ranks (spread.go), of the others
 // the busiest rank gives the idlest, again and again (plan.go). All its hand-overs are made together, and measured together (judge.go).
 //
-// What keeps it from doing harm:
-//
-//	steady      a directory counts with the least of its last three loads: a burst moves nothing
-//	min gain    the busiest rank of a plan must become so much less busy than it was
-//	min load    a rank with time to spare is no bottleneck, however idle the others are
-//	hold        what was moved stays for a while, each time twice as long; so does what is below it
-//	undo        the gain is measured; a plan after which less is done, or that the load has overtaken, is taken back
-//	rest        when ranks together did less, what they share is the bottleneck: nothing is planned for a while
-//	all there   while a rank fails over, starts or is to stop, nothing is planned
-//
 // It opens nothing, reads no clock and draws no numbers: hours of it run in a test.
 //
 // Start at balancer.go, then plan.go.
 //
 // # Load
 //
-// Each request charges an estimated cost to its directory: 93 µs for a read, 232 µs for a change
-// and 3.3 µs per listed entry, as measured by `go run ./bench ranksim`. Charges halve every
-// `mds_balance_interval`, and 100 % load is one CPU. Each interval, ranks report their 64 busiest
-// directories to rank 0, which plans. Its history is lost at failover.
+// A rank measures how much of its time it is busy, and charges that to the directories that its steps
+// served (mds/internal/load). Charges halve every `mds_balance_interval`. Each interval, ranks report
+// their busiest directories to rank 0, which plans. Its history is lost at failover.
 //
 // # Planning
 //
-// A directory moves only if all of these hold:
+// A directory moves only if all of these hold (tree.go):
 //
-//   - Every rank has been active for three intervals, and the busiest exceeds
-//     `mds_balance_min_load`.
-//   - The plan relieves that rank by `mds_balance_min_gain`. A directory counts with the lowest of
-//     its last three loads, so bursts move nothing.
+//   - Every rank has been active for three intervals, and its own has exceeded `mds_balance_min_load`
+//     for as long.
+//   - The plan relieves that rank by `mds_balance_min_gain`.
+//   - It has been in use for three intervals, and for as long as its move will take. It needs 15 if
+//     a load near it has ended soon after a move, and 30 if it is only read.
 //   - It has not moved for 30 intervals. This doubles with each move.
-//   - It has no pin on, above or below it.
+//   - It has no export pin on, above or below it.
+//   - Files are seldom renamed or linked in or out of it, since that would need two ranks.
 //
 // The planner repeatedly moves a directory from the busiest rank to the idlest. It prefers the
-// highest directory with at most 20 000 entries below it. A saturated rank hides its true demand,
-// so it is unloaded to a quarter of `mds_balance_min_load`. A rank runs 16 exports at once.
+// highest directory with at most 20 000 entries below it, and takes the children of one that has more
+// than a rank's share. A saturated rank hides its true demand, so it is spread over all others.
 //
 // A directory that is hot in itself is spread over ranks. This slows stat and lookups, so it
 // requires twice `mds_balance_min_load` and at least `mds_balance_names` writing clients. The
 // planner divides the clients of busy ranks by the number of busy and idle ranks. A directory with
-// more clients than this fair share gets one rank per share.
+// more clients than this fair share gets one rank per share. One with very many busy subdirectories
+// is spread too.
+//
+// If no load needs to move, a rank that misses its cache gives directories to those with room (memory.go).
 //
 // # Reverting
 //
 // After four intervals the balancer measures the plan. It reverts if:
 //
-//   - Total throughput fell below 95 %, as when ranks share a CPU. Planning then pauses for ten
-//     minutes, doubling each time up to 32 times that. A spread directory is reverted only for this
-//     reason, and reads do not count for it.
-//   - The load of the moved directories fell below 70 % while others stayed busy, which suggests a
-//     slow host.
+//   - The ranks together answer less than 95 % of the requests, as when they share a CPU. Planning
+//     then pauses for 60 intervals, doubling each time up to 32 times that. A spread directory is
+//     reverted only for this reason.
 //   - The load has shifted, and the busiest rank would be better off without the plan.
 package balancer

@@ -15,7 +15,6 @@ const worse = 0.95
 type effect struct {
 	there, planned float64 // what directories that were moved do, and what they did
 	parts, whole   float64 // the same of those whose names were divided
-	total          float64 // of all ranks that it is about
 	is, was        float64 // load of the busiest of them, and as it would be with the directories back
 	missing        bool
 }
@@ -41,7 +40,7 @@ func (b *Balancer) measure(p *Plan, ranks []Rank) (e effect) {
 		for j := range ranks {
 			r := &ranks[j]
 			if m.Over != nil {
-				e.parts += r.ownOf(m.Path)
+				e.parts += r.loadOf(m.Path)
 			} else if d := r.dir(m.Ino); r.Rank == m.To && d != nil {
 				e.there += d.Load
 				was[m.To] -= d.Load
@@ -51,16 +50,15 @@ func (b *Balancer) measure(p *Plan, ranks []Rank) (e effect) {
 	}
 	for _, r := range p.ranksOf() {
 		e.is, e.was = max(e.is, is[r]), max(e.was, was[r])
-		e.total += is[r]
 	}
 	return e
 }
 
-// ownOf is what the names of a directory give a rank to do: parts of it are reported as what they are parts of.
-func (r *Rank) ownOf(path string) (sum float64) {
+// loadOf is what a directory gives a rank to do: parts of it are reported as what they are parts of.
+func (r *Rank) loadOf(path string) (sum float64) {
 	for i := range r.Dirs {
 		if r.Dirs[i].Path == path {
-			sum += r.Dirs[i].Own
+			sum += r.Dirs[i].Load
 		}
 	}
 	return sum
@@ -69,31 +67,40 @@ func (r *Rank) ownOf(path string) (sum float64) {
 // judge measures what a plan brought; the plan that takes it back, if it did not help.
 func (b *Balancer) judge(ranks []Rank) *Plan {
 	p := b.plan
+	if p.Moves[0].ForCache {
+		p.Outcome = "the directories have caches of their own now"
+		return nil
+	}
 	e, did := b.measure(p, ranks), b.did(p)
-	if e.missing || e.there+e.parts < (e.planned+e.whole)/4 {
+	if e.missing || e.there+e.parts < (e.planned+e.whole)/4 || p.did[0]+p.did[1] == 0 {
 		p.Outcome = "there is too little to do there now to measure it; it stays"
+		for _, ino := range p.above {
+			if s := b.seen[ino]; s != nil {
+				s.waryUntil = b.look + 5*hold
+			}
+		}
 		return nil
 	}
 	p.Measured = 1 - e.is/e.was
-	slower := e.there < 0.7*e.planned && e.total-e.there > 0.9*(p.total-e.planned)
+	ratio := (did[0] + did[1]) / (p.did[0] + p.did[1])
 	vain := b.vain
 	b.vain = 0
 	switch {
-	case slower:
-		p.Outcome = fmt.Sprintf("what was moved does %s of what it did, and the rest as much as before: it is taken back", share(e.there/e.planned))
-	case did < worse*p.did:
+	case max(did[0], did[1]) < worse*min(p.did[0], p.did[1]):
 		b.vain = vain
 		b.rested()
-		p.Outcome = fmt.Sprintf("together the ranks do %s of what they did before: it is taken back", share(did/p.did))
+		p.Outcome = fmt.Sprintf("together the ranks do %s of what they did before: it is taken back", share(ratio))
 		return b.undo(p, true)
 	case e.was <= e.is*(1-b.cfg.MinGain):
 		p.Outcome = fmt.Sprintf("the load has changed: the busiest rank works %s of the time, and would work %s without it: it is taken back", share(e.is), share(e.was))
+	case ratio < 1/worse && p.Measured < b.cfg.MinGain/4 && e.is > worse*p.Before:
+		p.Outcome = "it has gained nothing, and does no harm; it stays"
+		return nil
 	default:
-		p.Outcome = fmt.Sprintf("together the ranks do %.2f times what they did", did/p.did)
+		p.Outcome = fmt.Sprintf("together the ranks do %.2f times what they did", ratio)
 		if !p.divides() {
 			p.Outcome = fmt.Sprintf("the busiest rank is %s less busy than without it (%s were expected); %s", share(p.Measured), share(p.Gain()), p.Outcome)
 		}
-		b.said = fmt.Sprintf("plan %d helped: %s", p.Number, p.Outcome)
 		return nil
 	}
 	return b.undo(p, false)

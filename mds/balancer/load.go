@@ -11,6 +11,13 @@ type Rank struct {
 	Load    float64   `json:"load"`
 	Changes float64   `json:"changes"` // the part of it that changes something
 	Dirs    []Dir     `json:"dirs"`    // the hottest ones, each behind the one above it
+
+	// Measured is false for a rank of an older release, which lacks the following.
+	Measured bool    `json:"measured"`
+	Requests float64 `json:"requests"` // a second
+	Updates  float64 `json:"updates"`  // those of them that change something
+	Capacity uint64  `json:"capacity"` // inodes that its cache can hold
+	Missing  bool    `json:"missing"`  // its cache is full, and requests wait for the OSDs
 }
 
 // Dir is a directory as the rank that owns it reports it.
@@ -23,6 +30,12 @@ type Dir struct {
 	Users int      `json:"users"` // clients that change these, about
 	Names uint64   `json:"names"` // files and directories below
 	Stays string   `json:"stays"` // why it must not be moved; empty: it may
+
+	Reads          float64 `json:"reads"`           // the part of Load that changes nothing
+	SeveralWriters bool    `json:"several_writers"` // below it
+	Distributed    bool    `json:"distributed"`     // it stays only because other ranks have fragments of it
+	Entangled      bool    `json:"entangled"`       // it stays only because files often move in or out of it
+	Fragment       bool    `json:"fragment"`        // of another rank's directory
 }
 
 // Time is a moment: Mono in nanoseconds decides, Wall is for people.
@@ -31,14 +44,28 @@ type Time struct {
 	Wall wire.Time
 }
 
-// looks is how many loads of a directory are kept: the least counts.
+// looks is how long a load must have lasted for anything to move.
 const looks = 3
 
-// steady is a directory's last loads.
+// steady is the history of a directory's load.
 type steady struct {
-	loads [looks]float64
-	n     int // how often it was seen, in a row
-	at    int // the last look it was in
+	load    float64
+	age     int // the looks in which it was in use
+	resting int // the last looks, in which it was not
+	at      int // the last look it was in
+	// waryUntil is the look up to which loads below it are taken to be short, since one was.
+	waryUntil int
+}
+
+// note takes a load. One that nothing adds to halves between two looks.
+func (s *steady) note(load float64) {
+	if load >= 0.6*s.load {
+		s.age++
+		s.resting = 0
+	} else if s.resting++; s.resting > 1 {
+		s.age = 0
+	}
+	s.load = load
 }
 
 // work is what a rank has done since the look before, and before that. A load still has half of that look's in it: while
@@ -53,59 +80,81 @@ func (w *work) note(load float64) {
 	w.load = load
 }
 
-// works are all that a rank does, and what of it changes something.
-type works struct{ all, made work }
+// works is the history of a rank.
+type works struct {
+	all, made     work // requests, and those that change something
+	load          work
+	busy, missing int // looks in a row: busier than another, and short of cache
+}
 
-// did is what the ranks that a plan is about have done in the last two looks. Where names are divided it is what they have
-// changed: looking for names may take more requests then, which is no gain.
-func (b *Balancer) did(p *Plan) (sum float64) {
+// rates returns a rank's requests and updates a second. Older ranks derive their load from those.
+func (r *Rank) rates() (all, made float64) {
+	const perLoad = 5000
+	if r.Measured {
+		return r.Requests, r.Updates
+	}
+	return perLoad * r.Load, perLoad * r.Changes
+}
+
+// did is what the ranks that a plan is about have done in each of the last two looks. Where they mostly
+// changed something, only that counts: a change may need more lookups after a move, which is no gain.
+func (b *Balancer) did(p *Plan) (sums [2]float64) {
 	for _, r := range p.ranksOf() {
 		if w := b.work[r]; w != nil {
 			d := w.all.did
-			if p.divides() {
+			if p.byUpdates {
 				d = w.made.did
 			}
-			sum += (d[0] + d[1]) / 2
+			sums[0] += d[0]
+			sums[1] += d[1]
 		}
 	}
-	return sum
+	return sums
 }
 
-// note takes the loads of this look, and lowers each directory's to what it has had all along.
+// note takes the loads of this look.
 func (b *Balancer) note(ranks []Rank) {
 	b.look++
+	idlest := 1.0
 	for i := range ranks {
-		w := b.work[ranks[i].Rank]
-		if w == nil {
-			w = &works{all: work{load: ranks[i].Load}, made: work{load: ranks[i].Changes}}
-			b.work[ranks[i].Rank] = w
-		}
-		w.all.note(ranks[i].Load)
-		w.made.note(ranks[i].Changes)
-		for j := range ranks[i].Dirs {
-			d := &ranks[i].Dirs[j]
+		idlest = min(idlest, ranks[i].Load)
+	}
+	for i := range ranks {
+		b.noteRank(&ranks[i], idlest)
+		for _, d := range ranks[i].Dirs {
 			s := b.seen[d.Ino]
-			if s == nil || s.at < b.look-1 {
+			if s == nil {
 				s = &steady{}
 				b.seen[d.Ino] = s
 			}
-			s.loads[b.look%looks] = d.Load
+			s.note(d.Load)
 			s.at = b.look
-			s.n++
 		}
 	}
 	for ino, s := range b.seen {
-		if s.at < b.look {
+		if s.at <= b.look-looks { // one of very many is not in every report
 			delete(b.seen, ino)
 		}
 	}
 }
 
-// load is what a directory can be counted on for: 0 before it was seen often enough.
-func (b *Balancer) load(d *Dir) float64 {
-	s := b.seen[d.Ino]
-	if s == nil || s.n < looks {
-		return 0
+func (b *Balancer) noteRank(r *Rank, idlest float64) {
+	all, made := r.rates()
+	w := b.work[r.Rank]
+	if w == nil {
+		w = &works{load: work{load: r.Load}, all: work{load: all}, made: work{load: made}}
+		b.work[r.Rank] = w
 	}
-	return min(s.loads[0], s.loads[1], s.loads[2])
+	w.load.note(r.Load)
+	w.all.note(all)
+	w.made.note(made)
+	w.busy = inARow(w.busy, r.Load >= b.cfg.MinLoad && idlest <= (1-b.cfg.MinGain)*r.Load)
+	w.missing = inARow(w.missing, r.Missing)
+}
+
+func inARow(count int, again bool) int {
+	if again {
+		return count + 1
+	}
+	return 0
 }

@@ -18,6 +18,8 @@ type Move struct {
 	Load float64     `json:"load"`
 	Why  string      `json:"why"`
 	End  string      `json:"end"` // moved, or why not; empty: on its way
+
+	ForCache bool `json:"for_cache,omitempty"` // it goes where it can be cached
 }
 
 // Plan is some moves that are made, measured and perhaps taken back together.
@@ -32,9 +34,10 @@ type Plan struct {
 	Undoes   int       `json:"undoes"`   // the plan that this one takes back; 0: none
 	Outcome  string    `json:"outcome"`
 
-	began int64
-	total float64 // load of those ranks
-	did   float64 // … and what it comes to lately
+	began     int64
+	did       [2]float64 // the requests of those ranks in the last two looks
+	byUpdates bool       // did counts only those that change something
+	above     []wire.Ino // the ancestors of what it moves
 }
 
 // Gain is how much less busy the busiest rank should become, 0 to 1.
@@ -54,22 +57,31 @@ func (p *Plan) ranksOf() (list []wire.Rank) {
 }
 
 const (
-	maxMoves  = 64     // of one plan
+	maxMoves  = 512    // of one plan
 	manyNames = 20_000 // below a directory: the ones in it are taken rather, which freeze for a shorter time
 	same      = 0.9    // so much of the best will do, when the directory is the higher one
 )
 
 // full is a rank whose load says only how much it can do: who waits there for an answer would ask for more. What a plan leaves it
-// will come to more than it was, so the plan goes on, while others are idle, until it has less than would count as busy.
+// will come to more than it was, so the plan goes on until all ranks have the same.
 const full = 0.6
 
 // deal is a plan being made.
 type deal struct {
-	b         *Balancer
-	mono      int64
-	ranks     []Rank
-	now, then map[wire.Rank]float64 // loads, as they are and as they should be
-	p         *Plan
+	b     *Balancer
+	mono  int64
+	trees []*tree
+	mean  float64
+	p     *Plan
+}
+
+func (b *Balancer) newDeal(mono int64, ranks []Rank) *deal {
+	s := &deal{b: b, mono: mono, p: &Plan{}}
+	for i := range ranks {
+		s.trees = append(s.trees, b.treeOf(&ranks[i], mono))
+		s.mean += s.trees[i].then / float64(len(ranks))
+	}
+	return s
 }
 
 // choose finds what makes the busiest ranks less busy: directories with too many clients for one rank are divided over ranks that have
@@ -78,64 +90,104 @@ func (b *Balancer) choose(mono int64, ranks []Rank) (*Plan, string) {
 	if len(ranks) < 2 {
 		return nil, "there is one rank"
 	}
-	s := &deal{b: b, mono: mono, ranks: ranks, now: map[wire.Rank]float64{}, then: map[wire.Rank]float64{}, p: &Plan{}}
-	for i := range ranks {
-		s.now[ranks[i].Rank], s.then[ranks[i].Rank] = ranks[i].Load, ranks[i].Load
-	}
+	s := b.newDeal(mono, ranks)
 	stays := s.divide()
 	why := s.move()
+	why = cmp.Or(s.dropSmallGains(), stays, why)
+	if len(s.p.Moves) == 0 {
+		s = b.newDeal(mono, ranks)
+		s.relieveCaches()
+	}
 	p := s.p
 	if len(p.Moves) == 0 {
-		return nil, cmp.Or(stays, why)
+		return nil, why
 	}
+	var load, changes float64
 	for _, r := range p.ranksOf() {
-		p.Before, p.After, p.total = max(p.Before, s.now[r]), max(p.After, s.then[r]), p.total+s.now[r]
+		t := s.tree(r)
+		p.Before, p.After = max(p.Before, t.Load), max(p.After, t.then)
+		load, changes = load+t.Load, changes+t.Changes
 	}
+	p.byUpdates = p.divides() || 4*changes > load
 	p.did = b.did(p)
-	if p.Gain() < b.cfg.MinGain {
-		return nil, fmt.Sprintf("the load is even enough: the best plan would make the busiest rank %s less busy, and a move is worth it from %s on", share(p.Gain()), share(b.cfg.MinGain))
-	}
 	p.Why = p.why()
 	return p, ""
 }
 
-// move plans to let the busiest rank give the idlest a directory, again and again. why it ends.
-func (s *deal) move() (why string) {
-	mean := 0.0
-	for i := range s.ranks {
-		mean += s.ranks[i].Load / float64(len(s.ranks))
+func (s *deal) tree(r wire.Rank) *tree {
+	return s.trees[slices.IndexFunc(s.trees, func(t *tree) bool { return t.number == r })]
+}
+
+func (s *deal) add(n *node, from, to *tree, why string) {
+	for up := n.parent; up != nil && !up.planned; up = up.parent {
+		s.p.above = append(s.p.above, up.Ino)
 	}
-	stuck := map[wire.Rank]bool{} // those that are busy and have nothing to give
-	enough := s.b.cfg.MinLoad
-	for n := 0; n < maxMoves; {
-		from, to := ends(s.ranks, s.then, stuck)
-		if from == nil {
-			return why
-		}
-		most, least := s.then[from.Rank], s.then[to.Rank]
-		switch {
-		case most < enough:
-			return cmp.Or(why, fmt.Sprintf("no rank is busy: the busiest, %d, works %s of the time, and below %s there is nothing to gain", from.Rank, share(most), share(s.b.cfg.MinLoad)))
-		case most-least < s.b.cfg.MinGain*most:
-			return cmp.Or(why, fmt.Sprintf("the load is even enough: the busiest rank, %d, works %s of the time and the idlest, %d, %s", from.Rank, share(most), to.Rank, share(least)))
-		}
-		d, stays := s.b.best(s.mono, from, need{give: most - slack*mean, take: max(mean/slack, s.b.cfg.MinLoad) - least, gap: most - least}, s.p)
-		if d == nil {
-			why, stuck[from.Rank] = cmp.Or(why, stays), true
+	n.plan()
+	from.then -= n.Load
+	to.then += n.Load
+	s.p.Moves = append(s.p.Moves, Move{Ino: n.Ino, Path: n.Path, From: from.number, To: to.number, Load: n.Load, Why: why})
+}
+
+// dropSmallGains removes the moves from ranks that they would hardly relieve, and says so. A rank with
+// more small directories than it reports needs several plans, of which each gains little.
+func (s *deal) dropSmallGains() (why string) {
+	const manyMoves = 16
+	moves := map[wire.Rank]int{}
+	for _, m := range s.p.Moves {
+		moves[m.From]++
+	}
+	for _, t := range s.trees {
+		count, gain := moves[t.number], 1-t.then/t.Load
+		if count == 0 || gain >= s.b.cfg.MinGain || t.scattered && count >= manyMoves && s.mean < (1-s.b.cfg.MinGain)*t.Load {
 			continue
 		}
-		l := s.b.load(d)
-		s.then[from.Rank] -= l
-		s.then[to.Rank] += l
-		if s.now[from.Rank] > full {
-			enough = s.b.cfg.MinLoad / 4
-		}
-		n++
-		s.p.Moves = append(s.p.Moves, Move{Ino: d.Ino, Path: d.Path, From: from.Rank, To: to.Rank, Load: l,
-			Why: fmt.Sprintf("rank %d works %s of the time and rank %d %s; %s takes %s", from.Rank, share(s.now[from.Rank]), to.Rank, share(s.now[to.Rank]), d.Path, share(l))})
+		why = fmt.Sprintf("the load is even enough: the best plan would make rank %d %s less busy, and a move is worth it from %s on",
+			t.number, share(gain), share(s.b.cfg.MinGain))
+		s.p.Moves = slices.DeleteFunc(s.p.Moves, func(m Move) bool { return m.From == t.number })
 	}
 	return why
 }
+
+func byPlannedLoad(a, b *tree) int { return cmp.Compare(a.then, b.then) }
+
+// move plans to let the busiest rank give the idlest a directory, again and again. why it ends.
+func (s *deal) move() (why string) {
+	givers := slices.Clone(s.trees)
+	for len(s.p.Moves) < maxMoves && len(givers) > 0 {
+		from, to := slices.MaxFunc(givers, byPlannedLoad), slices.MinFunc(s.trees, byPlannedLoad)
+		n, whyNot := s.next(from, to)
+		if n == nil {
+			why = cmp.Or(why, whyNot)
+			givers = slices.DeleteFunc(givers, func(t *tree) bool { return t == from })
+			continue
+		}
+		s.add(n, from, to, fmt.Sprintf("rank %d works %s of the time and rank %d %s; %s takes %s",
+			from.number, share(from.Load), to.number, share(to.Load), n.Path, share(n.Load)))
+	}
+	return why
+}
+
+// next returns the directory that one rank should give another, or why there is none.
+func (s *deal) next(from, to *tree) (*node, string) {
+	most, least, enough := from.then, to.then, s.b.cfg.MinLoad
+	if from.Load > max(full, enough) {
+		enough = 0
+	}
+	switch {
+	case most < enough:
+		return nil, fmt.Sprintf("no rank is busy: the busiest, %d, works %s of the time, and below %s there is nothing to gain",
+			from.number, share(most), share(enough))
+	case most-least < s.b.cfg.MinGain*most:
+		return nil, fmt.Sprintf("the load is even enough: the busiest rank, %d, works %s of the time and the idlest, %d, %s",
+			from.number, share(most), to.number, share(least))
+	case !s.steady(from):
+		return nil, fmt.Sprintf("rank %d has only just become busier than others", from.number)
+	}
+	return s.b.best(from, need{give: most - slack*s.mean, take: max(s.mean/slack, enough) - least, gap: most - least})
+}
+
+// steady reports whether a rank has been busy for long enough.
+func (s *deal) steady(t *tree) bool { return s.b.work[t.number].busy >= looks }
 
 // divides reports whether names of a directory become several ranks'.
 func (p *Plan) divides() bool {
@@ -158,6 +210,8 @@ func (p *Plan) why() string {
 		}
 	}
 	switch {
+	case p.Moves[0].ForCache:
+		return fmt.Sprintf("rank %d misses its cache, and others have room for %s", p.Moves[0].From, count(moved))
 	case divided == 0:
 		return fmt.Sprintf("the busiest rank should work %s of the time instead of %s", share(p.After), share(p.Before))
 	case moved == 0:
@@ -180,21 +234,6 @@ func count(dirs int) string {
 	return fmt.Sprintf("%d directories", dirs)
 }
 
-// ends are the busiest rank but for some, nil when there is no other, and the idlest; of equals the lower number.
-func ends(ranks []Rank, load map[wire.Rank]float64, but map[wire.Rank]bool) (most, least *Rank) {
-	least = &ranks[0]
-	for i := range ranks {
-		r := &ranks[i]
-		if !but[r.Rank] && (most == nil || load[r.Rank] > load[most.Rank]) {
-			most = r
-		}
-		if load[r.Rank] < load[least.Rank] {
-			least = r
-		}
-	}
-	return most, least
-}
-
 // need is what one rank should give another: not more than brings the first down to the mean, nor more than
 // brings the second up to it, about. gap is how far apart they are.
 type need struct{ give, take, gap float64 }
@@ -202,40 +241,38 @@ type need struct{ give, take, gap float64 }
 // slack is how exactly the mean is meant.
 const slack = 0.85
 
-// worth is how much a directory with load l does for it. One that fits is worth what it takes along; one that is
-// too large for that still helps by what it brings the two nearer to each other.
-func (n need) worth(l float64) float64 {
-	if l <= min(n.give, n.take) {
-		return l
+// worth is how much a directory does for it. One that fits is worth what it takes along. One that is
+// too large still helps by what it brings the two nearer to each other, unless its parts can do better.
+func (n need) worth(d *node) float64 {
+	switch {
+	case d.Load > 0.8*n.gap: // the ranks would only swap their roles
+		return 0
+	case d.Load <= min(n.give, n.take):
+		return d.Load
+	case d.divisible:
+		return 0
+	case d.Load <= n.gap/2: // it needs a rank of its own, so it goes before smaller ones fill them
+		return d.Load
 	}
-	return min(l, n.gap-l) / 4
+	return (n.gap - d.Load) / 4
 }
-
-// least is what a directory must take of a rank's load to be thought of.
-func (b *Balancer) least(r *Rank) float64 { return b.cfg.MinGain * r.Load / 32 }
 
 // best is the directory of a rank that does most for n. Of some that do about as much it is the highest, so that
 // what belongs together stays so, if it has not too many names.
-func (b *Balancer) best(now int64, r *Rank, n need, p *Plan) (found *Dir, why string) {
-	most, stays := 0.0, (*Dir)(nil)
-	may := make([]bool, len(r.Dirs))
-	worth := func(d *Dir) float64 { return n.worth(b.load(d)) }
-	for i := range r.Dirs {
-		d := &r.Dirs[i]
-		w := worth(d)
-		switch {
-		case w < b.least(r) || p.overlaps(r, d):
-		case b.stays(r, d, now) != "":
-			if stays == nil || w > worth(stays) {
-				stays = d
-			}
-		default:
-			may[i], most = true, max(most, w)
+func (b *Balancer) best(t *tree, n need) (found *node, why string) {
+	most, stays := 0.0, (*node)(nil)
+	for _, d := range t.nodes {
+		switch w := n.worth(d); {
+		case w == 0 || d.planned || !d.lasting || d.Load < b.least(t.Rank) && !t.scattered:
+		case d.stays == "":
+			most = max(most, w)
+		case stays == nil || w > n.worth(stays):
+			stays = d
 		}
 	}
-	for i := range r.Dirs {
-		d := &r.Dirs[i]
-		if may[i] && worth(d) >= same*most && (found == nil || d.Names < found.Names && found.Names > manyNames) {
+	for _, d := range t.nodes {
+		better := found == nil || d.Names < found.Names && found.Names > manyNames
+		if most > 0 && better && d.movable() && n.worth(d) >= same*most {
 			found = d
 		}
 	}
@@ -243,9 +280,9 @@ func (b *Balancer) best(now int64, r *Rank, n need, p *Plan) (found *Dir, why st
 	case found != nil:
 		return found, ""
 	case stays != nil:
-		return nil, fmt.Sprintf("rank %d is the busiest, and %s could go, but %s", r.Rank, stays.Path, b.stays(r, stays, now))
+		return nil, fmt.Sprintf("rank %d is the busiest, and %s could go, but %s", t.number, stays.Path, stays.stays)
 	}
-	return nil, whyNone(r, n.gap)
+	return nil, whyNone(t.Rank, n.gap)
 }
 
 // whyNone says why a busy rank has nothing to give.
@@ -256,32 +293,6 @@ func whyNone(r *Rank, gap float64) string {
 		}
 	}
 	return fmt.Sprintf("rank %d is the busiest, with %s more to do than the idlest, and no directory of it has had a steady load that would make that less", r.Rank, share(gap))
-}
-
-// overlaps reports whether d, of rank r, is moved already with one above it, or has one below that is.
-func (p *Plan) overlaps(r *Rank, d *Dir) bool {
-	for i := range p.Moves {
-		m := &p.Moves[i]
-		if m.From == r.Rank && (r.below(d.Ino, m.Ino) || r.below(m.Ino, d.Ino)) {
-			return true
-		}
-	}
-	return false
-}
-
-// below reports whether ino is dir or below it, as far as the report knows.
-func (r *Rank) below(ino, dir wire.Ino) bool {
-	for range len(r.Dirs) + 1 {
-		if ino == dir {
-			return true
-		}
-		d := r.dir(ino)
-		if d == nil || d.Up == 0 {
-			return false
-		}
-		ino = d.Up
-	}
-	return false
 }
 
 func (r *Rank) dir(ino wire.Ino) *Dir {

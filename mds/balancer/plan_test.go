@@ -32,6 +32,12 @@ func report(t *testing.T, text string) (ranks []Rank) {
 				switch {
 				case i == 0:
 					d.Load = num(t, x)
+				case x == "read":
+					d.Reads = d.Load
+				case x == "writers":
+					d.SeveralWriters = true
+				case x == "entangled":
+					d.Stays, d.Entangled = x, true
 				case x == "own":
 					d.Own = d.Load
 				case strings.HasPrefix(x, "users"): // who change names of its own
@@ -158,7 +164,7 @@ func TestPlans(t *testing.T) {
 			0 1 /p=.56 /p/a=.375 /p/b=.185 /q=.19 /q/c=.125 /q/d=.065 /r=.125 /s=.125
 			1 0
 			2 0
-			3 0`, "/p/b>1 /q>2 /r>3 /s>3", "38 % of the time instead of 100 %"},
+			3 0`, "/p/a>1 /p/b>2 /q>3", "38 % of the time instead of 100 %"},
 		{"a rank that is busy all the time gives idle ones more than it shows", `
 			0 .8 /a=.2 /b=.15 /c=.15 /d=.1 /e=.1 /f=.1
 			1 0
@@ -226,12 +232,11 @@ func TestNothingIsMovedInHaste(t *testing.T) {
 	if m := play(t, b, at+8, 5, "0 .45 /a=.45\n1 .45 /b=.45"); len(m) > 0 {
 		t.Fatalf("it is well, and now %s", short(m))
 	}
-	// The load is turned round: /b may not go back at once, nor anything below it.
-	if m := play(t, b, at+13, 15, "0 .02\n1 .9 /b=.9 /b/c=.45 /b/d=.45"); len(m) > 0 {
+	if m := play(t, b, at+13, 10, "0 .02\n1 .9 /b=.45 /z=.45,pinned"); len(m) > 0 {
 		t.Fatalf("moved lately, and now %s", short(m))
 	}
-	if m := short(play(t, b, at+28, 20, "0 .02\n1 .9 /b=.9 /b/c=.45 /b/d=.45")); m != "/b/c>0" {
-		t.Fatalf("later: %q", m)
+	if m := short(play(t, b, at+23, looks, "0 .02\n1 .9 /b=.9 /b/c=.45 /b/d=.45")); m != "/b/c>0" {
+		t.Fatalf("a moved directory holds what is below it: %q", m)
 	}
 }
 
@@ -242,8 +247,9 @@ func TestAPlanThatDoesNotHelpIsTakenBack(t *testing.T) {
 		{"it helped", "0 .7 /b=.7\n1 .7 /a=.7", "", "the busiest rank is 50 % less busy than without it (50 % were expected); together the ranks do 1.40 times"},
 		{"the other rank has got busy", "0 .2 /b=.2\n1 1 /a=.4 /c=.6", "/a>0", "works 100 % of the time, and would work 60 % without it: it is taken back"},
 		{"the rest has grown", "0 1 /b=1\n1 .4 /a=.4", "", "% less busy than without it"},
-		{"slower over there", "0 .5 /b=.5\n1 .3 /a=.3", "/a>0", "what was moved does 60 % of what it did"},
+		{"slower over there", "0 .5 /b=.5\n1 .3 /a=.3", "/a>0", "together the ranks do 80 %"},
 		{"two do less than one", "0 .35 /b=.35\n1 .36 /a=.36", "/a>0", "together the ranks do 71 % of what they did before: it is taken back"},
+		{"the load has only moved", "0 .01\n1 1 /a=1", "", "it has gained nothing"},
 		{"the job has ended", "0 .5 /b=.5\n1 .05 /a=.05", "", "too little to do there now"},
 	} {
 		t.Run(s.name, func(t *testing.T) {

@@ -68,12 +68,17 @@ func (d *Daemon) word(seq uint64) *wire.MDSBeacon {
 		return nil
 	}
 	d.said = &wire.MDSBeacon{Seq: seq, Name: d.cfg.Name, Instance: d.self.Instance, Addr: d.self.Addr, Rank: d.num, State: uint8(d.reported()), Format: mds.CurrentFormat}
+	d.said.Cores = uint16(max(d.cfg.Cores, 1))
 	d.said.CanFollow = d.cfg.StandbyReplay
 	if f := d.standby.status(); f != nil {
 		d.said.Follows = wire.Rank(f.Rank) + 1
 	}
 	if d.rank != nil {
 		d.said.Subtrees = uint32(d.rank.Owned())
+		load, _ := d.rank.Load()
+		cached, missing := d.rank.CacheUse()
+		d.said.LoadPercent, d.said.CachePercent = uint8(100*load), uint8(100*min(cached, 1))
+		d.said.MissesCache = missing
 	}
 	return d.said
 }

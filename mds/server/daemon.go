@@ -70,6 +70,10 @@ type Config struct {
 	OnMonMap func(*clustermap.MonMap) // see monc.Config
 	Admin    *admin.Registry          // commands that tools may run over the network; nil: none
 
+	// BusyClock runs while the process works. Leave it nil if the daemon shares its process.
+	BusyClock func() time.Duration
+	Cores     int // that the daemons of this host share; 0: unknown
+
 	// Connected, if set, is called when the monitors have answered, with the cluster-wide settings.
 	// It may change the fields from Validity to Slow.
 	Connected func(*Config, *wire.Settings)
@@ -152,6 +156,7 @@ type Daemon struct {
 	slow        watch.Ring
 	journalTook watch.Hist
 	stepCosts   StepCosts
+	busy        busyMeter
 	traceRead   time.Time // when a trace was last read; zero: none is on
 }
 
@@ -171,7 +176,8 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	def(&cfg.Validity, 15*time.Second)
 	def(&cfg.Revoke, 10*time.Second)
 	def(&cfg.Beacon, time.Second)
-	d := &Daemon{cfg: cfg, log: cfg.Log, gate: newGate(), num: wire.NoRank, conns: map[mds.SessionKey]*msgr.Conn{}, lines: map[wire.Rank]*peerLine{}, state: clustermap.RankBoot,
+	d := &Daemon{cfg: cfg, log: cfg.Log, gate: newGate(), busy: busyMeter{cpu: cfg.BusyClock},
+		num: wire.NoRank, conns: map[mds.SessionKey]*msgr.Conn{}, lines: map[wire.Rank]*peerLine{}, state: clustermap.RankBoot,
 		refused: map[*msgr.Conn]bool{},
 		failed:  make(chan error, 1), nudge: make(chan struct{}, 1), mapped: make(chan struct{}, 1), stopped: make(chan struct{})}
 	d.ctx, d.cancel = context.WithCancel(context.Background())

@@ -156,6 +156,7 @@ func (d *Daemon) step(ev mds.Event) {
 	began := time.Now()
 	ev.Wall = wire.TimeOf(began)
 	ev.Muted = ev.Now >= d.lease.Load() || ev.Now < d.quiet
+	ev.LastStepNs, ev.BusyNs = d.busy.take(ev.Now)
 	d.stats.Steps++
 	eff := d.rank.Step(ev)
 	for i := range eff.Logs {
@@ -196,6 +197,7 @@ func (d *Daemon) step(ev mds.Event) {
 	d.arm(eff.NextTick, ev.Now)
 	took := time.Since(began)
 	d.stepCosts.add(took, eff.Work)
+	d.busy.stepped(took, eff.Work)
 	d.poller.worked(took)
 }
 

@@ -48,6 +48,18 @@ func (w *World) placeSkewed(admin *client, l Load) (ws []*worker, err error) {
 	return ws, nil
 }
 
+func (w *World) placeJob(admin *client, l Load) (ws []*worker, err error) {
+	for id := range l.Clients * len(w.ranks) {
+		c := w.client()
+		dir, err := w.walk(admin, c, []string{"job", fmt.Sprint(id)})
+		if err != nil {
+			return nil, err
+		}
+		ws = append(ws, &worker{c: c, dir: dir, id: id})
+	}
+	return ws, nil
+}
+
 // walk lets c find a directory by its path, which admin makes where it is missing.
 func (w *World) walk(admin, c *client, path []string) (wire.Ino, error) {
 	at := wire.Ino(wire.RootIno)

@@ -17,6 +17,7 @@ type Load struct {
 	Stat    bool  // look up the names that another client made, else make new ones
 	Free    bool  // nothing is pinned: the balancer may move what it likes
 	Skewed  bool  // all begins on rank 0, half of it in a few directories of one tree; Free too
+	Job     bool  // all begins on rank 0, in a directory for each client below one parent; Free too
 }
 
 // Result is what came of it. Rates are per second of virtual time.
@@ -53,6 +54,11 @@ func Run(n int, p Params, l Load) (Result, error) {
 	}
 	if l.Stat {
 		if err := w.fill(ws, l); err != nil {
+			return Result{}, err
+		}
+	}
+	if l.Job || l.Skewed { // the balancer must see the load rise
+		if err := w.run(8 * p.BalanceNs); err != nil {
 			return Result{}, err
 		}
 	}
@@ -99,6 +105,9 @@ func (w *World) place(l Load) (ws []*worker, err error) {
 	admin := w.client()
 	if l.Skewed {
 		return w.placeSkewed(admin, l)
+	}
+	if l.Job {
+		return w.placeJob(admin, l)
 	}
 	var shared wire.Ino
 	for i := range l.Clients * len(w.ranks) {

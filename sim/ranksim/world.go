@@ -29,7 +29,7 @@ type Params struct {
 // Defaults are those of a cluster on one switch with flash. Frame is what the daemon costs beyond its core:
 // bench/doc.go has where it comes from.
 func Defaults() Params {
-	return Params{Net: 30_000, Journal: 250_000, Object: 250_000, Frame: 40_000, FreezeNs: 300_000_000}
+	return Params{Net: 30_000, Journal: 250_000, Object: 250_000, Frame: 40_000, FreezeNs: 750_000_000}
 }
 
 // World is n ranks over one store, and clients.
@@ -62,6 +62,7 @@ type rank struct {
 	state  clustermap.RankState
 	worked int64 // ns of its processor so far
 	steps  int
+	last   int64 // what its last step took
 }
 
 // New is a world of n ranks, all active, with an empty tree.
@@ -148,6 +149,7 @@ func (r *rank) work() {
 	r.busy = true
 	w := r.w
 	ev.Now, ev.Wall = w.now, wire.Time{Sec: w.now / 1e9, Nsec: uint32(w.now % 1e9)}
+	ev.LastStepNs, ev.BusyNs = r.last, r.last
 	c := class(&ev)
 	began := w.p.Costs.begin()
 	eff := r.core.Step(ev)
@@ -159,6 +161,7 @@ func (r *rank) work() {
 	cost += int64(frames) * w.p.Frame
 	out := keep(eff) // the core uses the slices again
 	r.worked += cost
+	r.last = cost
 	r.steps++
 	w.after(cost, func() {
 		r.busy = false

@@ -12,7 +12,7 @@ import (
 
 // balance prints what the balancer brings, and costs: creates by clients that are spread evenly over the ranks,
 // nothing pinned, and by clients that all begin in one uneven tree on rank 0. It looks every quarter of a second
-// instead of every ten, so that a run is short.
+// instead of every second, so that a run is short.
 func balance(p ranksim.Params, counts []int, only string) {
 	loads := []load{
 		{"uniform", ranksim.Load{Clients: 2, Window: 8, Free: true, Span: int64(5 * time.Second)}},

@@ -24,23 +24,24 @@ type load struct {
 }
 
 // Each begins to count when it runs evenly: the first new files have been idle for a second, which costs a rank a word about
-// each; clients of one directory have learned who has its names; of an uneven tree, all of it on one rank at first, the balancer
-// has looked 120 times.
+// each; clients of one directory have learned who has its names; of a load that starts on one idle rank, the balancer
+// has looked ten times.
 var loads = []load{
 	{"creates, a directory for each client", ranksim.Load{Clients: 2, Window: 8, Warm: int64(1300 * time.Millisecond)}},
 	{"stats, the same", ranksim.Load{Clients: 2, Window: 8, Warm: int64(100 * time.Millisecond), Stat: true}},
 	{"creates, one shared directory", ranksim.Load{Clients: 2, Window: 8, Warm: int64(1300 * time.Millisecond), Shared: true, Parts: true}},
 	{"stats, the same directory", ranksim.Load{Clients: 2, Window: 8, Warm: int64(400 * time.Millisecond), Shared: true, Parts: true, Stat: true}},
-	{"creates, an uneven tree and the balancer", ranksim.Load{Clients: 2, Window: 8, Warm: int64(12 * time.Second), Free: true, Skewed: true}},
+	{"creates, an uneven tree and the balancer", ranksim.Load{Clients: 2, Window: 8, Warm: 10 * balanceNs, Free: true, Skewed: true}},
+	{"creates, a new job and the balancer", ranksim.Load{Clients: 2, Window: 8, Warm: 10 * balanceNs, Free: true, Job: true}},
 }
 
-// maxSkewedRanks bounds the memory of the skewed load, whose long warm-up creates millions of files.
-const maxSkewedRanks = 32
+// balanceNs is a fifth of the default, since a longer warm-up would create millions of files.
+const balanceNs = int64(200 * time.Millisecond)
 
-// params are those of a column. The balancer looks ten times a second instead of every ten.
+// params are those of a column.
 func (l *load) params(p ranksim.Params) ranksim.Params {
-	if l.l.Skewed {
-		p.Balance, p.BalanceNs = true, int64(100*time.Millisecond)
+	if l.l.Free {
+		p.Balance, p.BalanceNs = true, balanceNs
 	}
 	return p
 }
@@ -77,9 +78,6 @@ func Run() {
 	for _, l := range loads {
 		one := 0.0
 		for _, n := range counts {
-			if l.l.Skewed && n > maxSkewedRanks {
-				continue
-			}
 			l.l.Span = span.Nanoseconds() * int64(max(1, 8/n)) // a few hundred operations would be too few
 			r, err := ranksim.Run(n, l.params(p), l.l)
 			rig.Must(err)

@@ -48,6 +48,7 @@ type job struct {
 	ino     wire.Ino
 	ranks   []wire.Rank
 	why     string
+	options migrate.Options
 	done    func(errno.Code)
 	waiting bool
 	tries   int
@@ -57,7 +58,12 @@ type job struct {
 // Start gives these ranks equal shares of a directory. With this rank alone, all fragments return.
 // done gets the error of the last fragment that could not move.
 func (d *Distributor) Start(ino wire.Ino, ranks []wire.Rank, why string, done func(errno.Code)) {
-	j := &job{Distributor: d, ino: ino, ranks: ranks, why: why, done: done}
+	d.StartWith(ino, ranks, why, migrate.Options{}, done)
+}
+
+// StartWith is Start with options for the moves of the fragments.
+func (d *Distributor) StartWith(ino wire.Ino, ranks []wire.Rank, why string, options migrate.Options, done func(errno.Code)) {
+	j := &job{Distributor: d, ino: ino, ranks: ranks, why: why, options: options, done: done}
 	d.jobs = append(d.jobs, j)
 	j.resume()
 }
@@ -222,7 +228,7 @@ func (j *job) export(d *cache.Dir) {
 			shares[to] += width
 			shares[self] -= width
 			running++
-			j.Migrator.Start(migrate.Move{Ino: d.Frags()[i].Ino(), To: to, Why: j.why}, moved)
+			j.Migrator.Start(migrate.Move{Ino: d.Frags()[i].Ino(), To: to, Why: j.why, Options: j.options}, moved)
 		}
 	}
 	if j.waiting = running > 0; !j.waiting {

@@ -1,6 +1,7 @@
 package distribute
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/request"
@@ -12,7 +13,7 @@ const (
 	Xattr = "ceph.dir.pin.shared"
 
 	maxRanks      = 128 // a stat asks them all
-	idleIntervals = 30  // before an imported fragment returns
+	idleIntervals = 300 // before an imported fragment returns
 )
 
 // Plan and Apply are the operation that sets Xattr.
@@ -58,7 +59,7 @@ func (d *Distributor) Ranks(ino wire.Ino) int {
 }
 
 // ReturnIdle ages the imported fragments once per interval, and returns unused ones, one at a time.
-// Those above maxEntries stay, as their directory would only have to split them. It reports whether
+// Those above maxEntries stay, as they are costly to move, or would only be split again. It reports whether
 // requests may be ready.
 func (d *Distributor) ReturnIdle(intervalNs int64, maxEntries uint64) bool {
 	if d.Subtrees.NumImportedFrags() == 0 || d.Env.Now < d.nextAging.At() || d.Env.Retiring() {
@@ -71,7 +72,7 @@ func (d *Distributor) ReturnIdle(intervalNs int64, maxEntries uint64) bool {
 		}
 		row.Idle++
 		in := d.Cache.Inode(row.Ino)
-		if in != nil && in.Dir() != nil && (!d.Load.Idle(&in.Dir().Load) || in.Dir().Header.Entries > maxEntries) {
+		if in != nil && in.Dir() != nil && (!d.Load.Idle(&in.Dir().Load) || size(in.Dir()) > maxEntries) {
 			row.Idle = 0
 		}
 		// The directory of a retiring rank may be on its way here.
@@ -87,3 +88,6 @@ func (d *Distributor) ReturnIdle(intervalNs int64, maxEntries uint64) bool {
 	}
 	return true
 }
+
+// size counts the entries at any depth.
+func size(d *cache.Dir) uint64 { return max(d.Header.Entries, d.Header.RFiles+d.Header.RSubdirs) }

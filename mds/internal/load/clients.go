@@ -39,6 +39,23 @@ func (c *clientSet) count(epoch uint32) uint32 {
 	return uint32(math.Round(-128 * math.Log(1-min(float64(n), 127.5)/128)))
 }
 
+// writer is the hash of the one client that changes a subtree, or one of these values.
+type writer uint32
+
+const (
+	noWriter writer = iota
+	severalWriters
+)
+
+func writerOf(client uint64) writer { return writer(Mix(client)) | 2 }
+
+func (w writer) and(other writer) writer {
+	if w == noWriter || other == noWriter || w == other {
+		return max(w, other)
+	}
+	return severalWriters
+}
+
 // Mix scrambles the bits of a number.
 func Mix(h uint64) uint64 {
 	h ^= h >> 33

@@ -25,7 +25,7 @@ type round struct {
 type node struct {
 	dir      wire.Ino
 	parent   *node
-	sum      float32
+	sum      totals
 	children int32 // that have yet to add their sums
 	order    int   // in which it was added to its parent; 0: not yet
 	counted  bool  // sum includes its own load
@@ -86,9 +86,9 @@ func (r *round) list(dir wire.Ino) {
 	if n := r.nodes[dir]; c == nil || !c.listed || n != nil && n.counted {
 		return
 	}
-	if c.listed = !r.Idle(c) && inTree(dir); c.listed {
+	if c.listed = !r.idle(c) && inTree(dir); c.listed {
 		n := r.node(dir)
-		n.sum, n.counted = c.own.at(r.epoch).sum, true
+		n.sum, n.counted = totals{r.sum(c.own), r.sum(c.changes), c.writer}, true
 		r.active, r.leaves = append(r.active, dir), append(r.leaves, n)
 	}
 }
@@ -114,11 +114,11 @@ func (r *round) add(n *node) {
 	if c := r.host.Counter(n.dir); c != nil {
 		c.subtree, c.round = n.sum, r.number
 	}
-	if i, _ := slices.BinarySearchFunc(r.top, n, hotterFirst); i < wire.MaxLoadDirs {
-		r.top = slices.Insert(r.top[:min(len(r.top), wire.MaxLoadDirs-1)], i, n)
+	if i, _ := slices.BinarySearchFunc(r.top, n, hotterFirst); i < r.MaxHottest {
+		r.top = slices.Insert(r.top[:min(len(r.top), r.MaxHottest-1)], i, n)
 	}
 	if up := n.parent; up != nil {
-		up.sum += n.sum
+		up.sum.add(n.sum)
 		if up.children--; up.children == 0 {
 			r.leaves = append(r.leaves, up)
 		}
@@ -126,7 +126,7 @@ func (r *round) add(n *node) {
 }
 
 // hotterFirst puts a parent before a child of the same load.
-func hotterFirst(a, b *node) int { return cmp.Or(cmp.Compare(b.sum, a.sum), b.order-a.order) }
+func hotterFirst(a, b *node) int { return cmp.Or(cmp.Compare(b.sum.all, a.sum.all), b.order-a.order) }
 
 func (r *round) finish() {
 	depth := map[*node]int{}
@@ -134,7 +134,7 @@ func (r *round) finish() {
 		depth[n] = depth[n.parent] + 1
 	}
 	slices.SortFunc(r.top, func(a, b *node) int {
-		return cmp.Or(depth[a]-depth[b], cmp.Compare(b.sum, a.sum), cmp.Compare(a.dir, b.dir))
+		return cmp.Or(depth[a]-depth[b], cmp.Compare(b.sum.all, a.sum.all), cmp.Compare(a.dir, b.dir))
 	})
 	r.hottest = r.hottest[:0]
 	for _, n := range r.top {

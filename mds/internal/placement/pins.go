@@ -83,23 +83,54 @@ func (p *Placer) pinnedElsewhere(in *cache.Inode) bool {
 		in.Primary() != nil && !in.IsStray() && p.Subtrees.Get(in.Ino()) == nil
 }
 
-// Holds names the pin that keeps a directory at this rank, or returns "".
+// overridden is the value of placedXattr on a directory that the balancer has moved from where an
+// ephemeral pin had placed it.
+const overridden = "0"
+
+func isOverridden(in *cache.Inode) bool {
+	value, _ := in.Rec.Xattr(placedXattr)
+	return string(value) == overridden
+}
+
+// Hashed reports whether an ephemeral pin has chosen the rank of a directory.
+func (p *Placer) Hashed(in *cache.Inode) bool {
+	if isOverridden(in) || in.Parent() == nil {
+		return false
+	}
+	if in.Parent().IsSystem() {
+		return has(in, placedXattr)
+	}
+	_, why, _ := p.Target(in.Parent(), in.Ino())
+	return why != ""
+}
+
+// Override precedes a move by the balancer. Ephemeral pins will not take the directory back.
+func (p *Placer) Override(in *cache.Inode) {
+	switch {
+	case p.Hashed(in):
+		setXattr(in, placedXattr, overridden)
+		p.Updates.SubmitInode(in)
+	case !isOverridden(in):
+		p.MarkPlaced(in, false)
+	}
+}
+
+// Holds names the export pin that keeps a directory at this rank, or returns "".
 func (p *Placer) Holds(in *cache.Inode) (why string) {
-	for at := in; at != nil && why == ""; at = at.Parent() {
-		if isRoot := p.Subtrees.Get(at.Ino()) != nil; isRoot && has(at, placedXattr) {
-			why = "an ephemeral pin placed it there"
-		} else if !isRoot && at.Parent() != nil && !at.Parent().IsSystem() {
-			_, why, _ = p.Target(at.Parent(), at.Ino())
-		}
-		switch pin := at.Rec.ExportPin(); {
-		case why != "" || pin == 0:
+	walk := p.Subtrees.Walk()
+	for at := in; at != nil; at = at.Parent() {
+		at = walk.Visit(at)
+		switch pin := pinOf(at); {
+		case at != in && has(at, DistributedXattr): // the nearest pin wins
+			return ""
+		case pin == wire.NoRank:
 		case at == in:
-			why = fmt.Sprintf("it is pinned to rank %d", pin-1)
+			return fmt.Sprintf("it is pinned to rank %d", pin)
 		default:
-			why = fmt.Sprintf("%s above it is pinned to rank %d", p.Ancestors.Path(at), pin-1)
+			return fmt.Sprintf("%s above it is pinned to rank %d", p.Ancestors.Path(at), pin)
 		}
 	}
-	return why
+	return ""
 }
 
 // RankFor picks one of n ranks by rendezvous hashing: a new rank takes its share from all others,

@@ -17,10 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	retryNs = 10e9
-	maxRows = 4000 // in the subtree table, which every journal segment repeats
-)
+const retryNs = 10e9
 
 // Deps are the components below a Placer.
 type Deps struct {
@@ -243,7 +240,7 @@ func (p *Placer) place(d Dentry) {
 		p.Begin(mv.Ino, p.Env.Now)
 		p.Requested(d, row.Rank)
 		p.Peers.Send(row.Rank, 0, &wire.MoveDir{Ino: mv.Ino, To: to, Why: why, Rule: true})
-	case p.Subtrees.Len() >= maxRows:
+	case p.Subtrees.Len() >= subtree.MaxRows:
 		p.Env.Warnf("%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins "+
 			"may give away", p.Ancestors.Path(parent), d.Name, p.Subtrees.Len())
 	default:
@@ -262,6 +259,8 @@ func (p *Placer) export(parent wire.Ino, in *cache.Inode, mv migrate.Move) {
 	switch {
 	case in == nil || in.Primary() == nil || pinOf(in) != wire.NoRank && pinOf(in) != mv.To:
 		done(errno.ESTALE)
+	case pinOf(in) == wire.NoRank && isOverridden(in):
+		done(errno.OK)
 	case !p.Env.InService(mv.To): // no daemon has taken that rank yet
 		done(errno.EAGAIN)
 	case pinOf(in) == wire.NoRank:
@@ -287,7 +286,7 @@ func (p *Placer) Handle(from wire.Rank, msg wire.Message) bool {
 		switch row := p.Subtrees.Get(m.Ino); {
 		case in == nil:
 			answer(errno.ESTALE)
-		case pinOf(in) != wire.NoRank || row == nil || row.Rank != from || !has(in, placedXattr) && m.To == from:
+		case pinOf(in) != wire.NoRank || row == nil || row.Rank != from || isOverridden(in) || !has(in, placedXattr) && m.To == from:
 			answer(errno.EINVAL) // an export pin or the balancer has brought it here
 		default:
 			p.MarkPlaced(in, m.To != from)

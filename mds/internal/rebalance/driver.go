@@ -22,8 +22,6 @@ import (
 const (
 	// Leader is the rank that plans.
 	Leader wire.Rank = 0
-	// MaxExports run at once. Each waits for answers in the clients' queues, so they wait together.
-	MaxExports = 16
 
 	warmupIntervals = 3 // before the first report, so that a new rank does not look idle
 	staleIntervals  = 3 // after which a report does not count
@@ -32,7 +30,9 @@ const (
 // Pins are the placements that take precedence over the balancer.
 type Pins interface {
 	Holds(in *cache.Inode) (why string)
-	MarkPlaced(in *cache.Inode, placed bool)
+	// Hashed reports whether an ephemeral pin has chosen its rank. Override ends that.
+	Hashed(in *cache.Inode) bool
+	Override(in *cache.Inode)
 }
 
 // Deps are the components below a Driver.
@@ -44,7 +44,7 @@ type Deps struct {
 	Migrator   migrate.Starter
 	Pins       Pins
 	Path       func(*cache.Inode) string
-	Distribute func(dir wire.Ino, ranks []wire.Rank, why string, done func(errno.Code))
+	Distribute func(dir wire.Ino, ranks []wire.Rank, why string, options migrate.Options, done func(errno.Code))
 }
 
 // Driver is one rank's part of balancing.
@@ -56,9 +56,11 @@ type Driver struct {
 	next        timer.Timer
 	activeSince int64
 	reports     map[wire.Rank]report
-	running     int
-	queued      []func()
-	reportDue   bool // when the loads are summed
+	minLoad     float64
+	exports     exports
+	misses      missMeter
+	cold        []balancer.Move // for the cache, of the plan that is being carried out
+	reportDue   bool            // when the loads are summed
 }
 
 type report struct {
@@ -68,16 +70,19 @@ type report struct {
 
 // New returns a Driver that knows no loads.
 func New(cfg balancer.Config, deps Deps) *Driver {
-	return &Driver{Deps: deps, Planner: balancer.New(cfg), intervalNs: cfg.Interval, reports: map[wire.Rank]report{}}
+	return &Driver{Deps: deps, Planner: balancer.New(cfg), intervalNs: cfg.Interval, minLoad: cmp.Or(cfg.MinLoad, 0.25),
+		reports: map[wire.Rank]report{}}
 }
 
-// Run reports and plans once per interval, at an active rank. It reports whether it has planned.
+// Run reports and plans once per interval, at an active rank. It reports whether requests may be ready.
 func (d *Driver) Run() bool {
 	now := d.Env.Now
 	if now >= d.next.At() {
 		d.Env.Timers.Set(&d.next, now+d.intervalNs)
 		d.activeSince = cmp.Or(d.activeSince, now)
 		d.reportDue = d.Env.Several() && now-d.activeSince >= warmupIntervals*d.intervalNs
+		d.misses.note(d.Env, d.Cache)
+		d.Load.MaxHottest = d.reportSize()
 		if d.reportDue || !d.Env.Several() { // it also forgets idle directories
 			d.Load.Sum(d.Env)
 		}
@@ -86,18 +91,34 @@ func (d *Driver) Run() bool {
 		return false
 	}
 	d.reportDue = false
+	d.returnIdle()
 	d.send(Leader, d.lastSums())
 	if d.Env.Rank == Leader {
 		d.plan()
 	}
-	return d.Env.Rank == Leader
+	return true
+}
+
+// reportSize lets a busy rank name enough directories for all the others.
+func (d *Driver) reportSize() int {
+	if all, _ := d.Load.Total(d.Env.Now); !d.Env.Several() || all < d.minLoad {
+		return wire.MaxLoadDirs
+	}
+	return max(2*wire.MaxLoadDirs, 8*int(d.Env.FSMap.MaxRanks))
 }
 
 func (d *Driver) plan() {
+	d.warmMoved()
 	loads, blocked := d.loads()
 	moves := d.Planner.Look(balancer.Time{Mono: d.Env.Now, Wall: d.Env.Wall}, loads, blocked)
+	if len(moves) > 0 {
+		d.cold = nil
+	}
 	slices.SortStableFunc(moves, func(a, b balancer.Move) int { return cmp.Compare(a.Load, b.Load) }) // quick ones first
 	for _, m := range moves {
+		if m.ForCache {
+			d.cold = append(d.cold, m)
+		}
 		if m.Over != nil {
 			d.Env.Infof("balancer: names of %s are to be with %s: %s", m.Path, balancer.Ranks(m.Over), m.Why)
 			d.send(m.From, &wire.SpreadDir{Ino: m.Ino, Over: m.Over, Why: m.Why})
@@ -129,7 +150,9 @@ func (d *Driver) handle(from wire.Rank, msg wire.Message, answer func(wire.Ino, 
 	case *wire.RankLoad:
 		d.reports[from] = report{d.Env.Now, decode(from, msg)}
 	case *wire.MoveDir:
-		if from == Leader {
+		if msg.Warm {
+			d.Open(msg.Ino, d.warm)
+		} else if from == Leader {
 			d.Open(msg.Ino, func(in *cache.Inode) { d.move(in, msg, func(e errno.Code) { answer(msg.Ino, e) }) })
 		}
 	case *wire.SpreadDir:
@@ -138,7 +161,7 @@ func (d *Driver) handle(from wire.Rank, msg wire.Message, answer func(wire.Ino, 
 		case len(msg.Over) == 0 || slices.Min(msg.Over) < 0 || uint32(slices.Max(msg.Over)) >= d.Env.FSMap.MaxRanks:
 			answer(msg.Ino, errno.EINVAL) // there are fewer ranks by now
 		default:
-			d.Distribute(msg.Ino, msg.Over, msg.Why, func(e errno.Code) { answer(msg.Ino, e) })
+			d.Distribute(msg.Ino, msg.Over, msg.Why, d.options(), func(e errno.Code) { answer(msg.Ino, e) })
 		}
 	case *wire.MoveEnded:
 		if _, planning := d.reports[Leader]; planning {
@@ -153,6 +176,11 @@ func (d *Driver) ended(ino wire.Ino, e errno.Code) {
 		why = migrate.Explain(e)
 		d.Env.Infof("balancer: %v stays: %s", ino, why)
 	}
+	for i := range d.cold {
+		if d.cold[i].Ino == ino {
+			d.cold[i].End = cmp.Or(why, "moved")
+		}
+	}
 	d.Planner.Ended(d.Env.Now, ino, why)
 }
 
@@ -163,25 +191,7 @@ func (d *Driver) move(in *cache.Inode, msg *wire.MoveDir, done func(errno.Code))
 	case d.mustStay(in) != "": // since the report
 		done(errno.EBUSY)
 	default:
-		d.Pins.MarkPlaced(in, false)
+		d.Pins.Override(in)
 		d.Export(migrate.Move{Ino: msg.Ino, To: msg.To, Why: msg.Why}, done)
 	}
-}
-
-// Export starts a move as soon as fewer than MaxExports are running.
-func (d *Driver) Export(mv migrate.Move, done func(errno.Code)) {
-	if d.running == MaxExports {
-		d.queued = append(d.queued, func() { d.Export(mv, done) })
-		return
-	}
-	d.running++
-	mv.Balancing = true
-	d.Migrator.Start(mv, func(e errno.Code) {
-		d.running--
-		if len(d.queued) > 0 {
-			d.queued[0]()
-			d.queued = d.queued[1:]
-		}
-		done(e)
-	})
 }

@@ -25,7 +25,8 @@ func (r *recorder) Start(mv migrate.Move, done func(errno.Code)) {
 type pins map[*cache.Inode]string
 
 func (p pins) Holds(in *cache.Inode) string { return p[in] }
-func (pins) MarkPlaced(*cache.Inode, bool)  {}
+func (pins) Hashed(*cache.Inode) bool       { return false }
+func (pins) Override(*cache.Inode)          {}
 
 func setup(rank wire.Rank) (*ranktest.Fixture, *Driver, *recorder) {
 	f, rec := ranktest.New(rank), &recorder{}

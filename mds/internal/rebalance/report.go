@@ -2,10 +2,10 @@ package rebalance
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,44 +16,67 @@ func (d *Driver) Report() *wire.RankLoad {
 	return d.lastSums()
 }
 
+func millionths(load float64) uint64 { return uint64(load * 1e6) }
+
 func (d *Driver) lastSums() *wire.RankLoad {
-	hot := slices.DeleteFunc(d.Load.Hottest(), func(ino wire.Ino) bool {
-		in := d.Cache.Inode(ino)
-		return ino == wire.RootIno || in == nil || in.Dir() == nil
-	})
 	all, changes := d.Load.Total(d.Env.Now)
-	msg := &wire.RankLoad{Load: uint64(all * 1e6), Changes: uint64(changes * 1e6), Dirs: []wire.DirLoad{}}
-	for _, ino := range hot {
+	requests, updates := d.Load.Rates()
+	measures := &wire.RankMeasures{Requests: uint64(requests * 1e3), Updates: uint64(updates * 1e3),
+		Capacity: capacity(d.Cache), Missing: d.misses.missing}
+	msg := &wire.RankLoad{Load: millionths(all), Changes: millionths(changes), Dirs: []wire.DirLoad{}, Measures: measures}
+	listed := map[*cache.Inode]wire.Ino{}
+	for _, ino := range d.Load.Hottest() {
 		in := d.Cache.Inode(ino)
-		dir := in.Dir()
-		own, below := d.Load.Of(&dir.Load)
-		l := wire.DirLoad{Ino: ino, Path: d.Path(in), Load: uint64(below * 1e6), Own: uint64(own * 1e6),
-			Users: d.Load.Clients(&dir.Load), Names: dir.Header.RFiles + dir.Header.RSubdirs, Stays: d.mustStay(in)}
-		for up := in.Parent(); up != nil && l.Up == 0; up = up.Parent() {
-			if slices.Contains(hot, up.Ino()) {
-				l.Up = up.Ino()
-			}
+		if ino == wire.RootIno || in == nil || in.Dir() == nil || in.IsFrag() || in.IsStray() {
+			continue
 		}
-		if in.Parent() == nil || !in.IsFrag() {
-			msg.Dirs = append(msg.Dirs, l)
-		} else if i := slices.IndexFunc(msg.Dirs, func(x wire.DirLoad) bool { return x.Ino == in.Parent().Ino() }); i >= 0 {
-			msg.Dirs[i].Own += l.Own
-		}
+		l, m := d.describe(in)
+		l.Up, listed[in] = listed[in.Parent()], ino
+		msg.Dirs = append(msg.Dirs, l)
+		measures.Dirs = append(measures.Dirs, m)
 	}
 	return msg
 }
 
+func (d *Driver) describe(in *cache.Inode) (wire.DirLoad, wire.DirMeasures) {
+	dir := in.Dir()
+	use := d.Load.Of(&dir.Load)
+	l := wire.DirLoad{Ino: in.Ino(), Path: d.Path(in), Load: millionths(use.Subtree), Own: millionths(use.Own),
+		Users: d.Load.Clients(&dir.Load), Names: entriesBelow(in), Stays: d.mustStay(in)}
+	m := wire.DirMeasures{Changes: millionths(use.Changes), SeveralWriters: use.SeveralWriters,
+		Distributed: l.Stays == staysDistributed, Fragment: d.Subtrees.FragRow(in) != nil}
+	if l.Stays == "" && use.Crossing > maxCrossing*use.Subtree {
+		l.Stays, m.Entangled = "files are often renamed or linked between it and other directories", true
+	}
+	return l, m
+}
+
+func entriesBelow(in *cache.Inode) uint64 {
+	if in == nil || in.Dir() == nil {
+		return 0
+	}
+	return in.Dir().Header.RFiles + in.Dir().Header.RSubdirs
+}
+
+const (
+	// maxCrossing is the part of a subtree's load that may turn into two-phase commits by a move.
+	maxCrossing      = 0.05
+	staysDistributed = "ranks have its names together"
+)
+
 // mustStay says why the balancer may not move a directory, or returns "".
 func (d *Driver) mustStay(in *cache.Inode) string {
-	switch dir := in.Dir(); {
+	switch dir, pin := in.Dir(), d.Pins.Holds(in); {
 	case d.Subtrees.Export(in.Ino()) != nil:
 		return "it is on its way already"
-	case d.Subtrees.FragRow(in) != nil:
-		return "it is a part of a directory that ranks have together"
+	case pin != "":
+		return pin
+	case d.Subtrees.Len() >= subtree.MaxRows && d.Subtrees.Get(in.Ino()) == nil:
+		return fmt.Sprintf("its rank borders on %d subtrees already", d.Subtrees.Len())
 	case dir != nil && dir.ForeignFrags() > 0 && 2*dir.ForeignFrags() >= len(dir.Frags()):
-		return "ranks have its names together" // with fewer, fragments have returned to be split
+		return staysDistributed // with fewer, fragments have returned to be split
 	}
-	return d.Pins.Holds(in)
+	return ""
 }
 
 // decode converts a report for the planner.
@@ -63,7 +86,19 @@ func decode(from wire.Rank, msg *wire.RankLoad) balancer.Rank {
 		dirs[i] = balancer.Dir{Ino: d.Ino, Up: d.Up, Path: d.Path, Load: float64(d.Load) / 1e6,
 			Own: float64(d.Own) / 1e6, Users: int(d.Users), Names: d.Names, Stays: d.Stays}
 	}
-	return balancer.Rank{Rank: from, Load: float64(msg.Load) / 1e6, Changes: float64(msg.Changes) / 1e6, Dirs: dirs}
+	r := balancer.Rank{Rank: from, Load: float64(msg.Load) / 1e6, Changes: float64(msg.Changes) / 1e6, Dirs: dirs}
+	m := msg.Measures
+	if m == nil || len(m.Dirs) != len(dirs) {
+		return r
+	}
+	r.Measured, r.Capacity, r.Missing = true, m.Capacity, m.Missing
+	r.Requests, r.Updates = float64(m.Requests)/1e3, float64(m.Updates)/1e3
+	for i, d := range m.Dirs {
+		dirs[i].Reads = dirs[i].Load - float64(d.Changes)/1e6
+		dirs[i].SeveralWriters, dirs[i].Fragment = d.SeveralWriters, d.Fragment
+		dirs[i].Distributed, dirs[i].Entangled = d.Distributed, d.Entangled
+	}
+	return r
 }
 
 // loads returns the recent reports of the ranks that are not retiring, and why they allow no plan.

@@ -41,23 +41,51 @@ func (p *Pipeline) account(q *Request) {
 		p.slow = append(p.slow, *q.slow)
 	}
 	p.Env.Work(q.Listed)
-	cost := load.Request{Mutates: q.Op.Mutates(), Listed: q.Listed, Client: q.Session.ID()}
-	if d := q.chargedDir(); d != nil {
-		cost.Dir, cost.Counter = d.Whole().Inode().Ino(), &d.Whole().Load
+	served := q.Session.ID() != 0 && !q.redirected
+	work := load.Work{Mutates: q.Op.Mutates(), Answered: served, Client: q.Session.ID(), OtherDir: q.otherDir()}
+	if q.Op == wire.OpRmdir && q.In != nil && q.In.IsStray() && q.In.Dir() != nil {
+		work.Removed = &q.In.Dir().Load
 	}
-	p.Load.Add(p.Env.Now, cost)
+	if q.Dn != nil {
+		p.charge(q.Dn.Dir(), work)
+	} else {
+		p.charge(chargedDir(q.In), work)
+	}
 }
 
-func (q *Request) chargedDir() *cache.Dir {
-	switch {
-	case q.Dn != nil:
-		return q.Dn.Dir()
-	case q.In == nil:
-		return nil
-	case q.In.Dir() == nil && q.In.Primary() != nil:
-		return q.In.Primary().Dir()
+// AccountUpdate records the load of a cap update.
+func (p *Pipeline) AccountUpdate(m *wire.CapUpdate) {
+	if in := p.Cache.Inode(m.Ino); in != nil && !in.IsStray() {
+		p.charge(chargedDir(in), load.Work{})
 	}
-	return q.In.Dir()
+}
+
+func (p *Pipeline) charge(d *cache.Dir, work load.Work) {
+	if d != nil {
+		work.Dir, work.Counter = d.Whole().Inode().Ino(), &d.Whole().Load
+	}
+	p.Load.Add(work)
+}
+
+func chargedDir(in *cache.Inode) *cache.Dir {
+	switch {
+	case in == nil:
+		return nil
+	case in.Dir() == nil && in.Primary() != nil:
+		return in.Primary().Dir()
+	}
+	return in.Dir()
+}
+
+// otherDir returns the second directory of a rename or link, or 0.
+func (q *Request) otherDir() wire.Ino {
+	switch {
+	case q.Op == wire.OpRename && q.NewDir != q.Ino:
+		return q.NewDir
+	case q.Op == wire.OpLink && q.In != nil && len(q.In.Rec.Backs) > 0:
+		return q.In.Rec.Backs[0].Dir
+	}
+	return 0
 }
 
 // maxSlowNoted limits the requests that one FindSlow explains. The next call takes further ones.

@@ -3,9 +3,11 @@ package daemon
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
+	"github.com/capstan-fs/capstan/internal/base/lean"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	"github.com/capstan-fs/capstan/wire"
@@ -13,6 +15,15 @@ import (
 
 // StartMDS starts a metadata daemon; the monitors give it a rank.
 func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
+	return startMDS(ctx, e, name, dir, listen, nil)
+}
+
+// StartMDSAlone is StartMDS for a process that runs nothing else, so that its CPU time is the rank's load.
+func StartMDSAlone(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
+	return startMDS(ctx, e, name, dir, listen, new(lean.BusyClock).Now)
+}
+
+func startMDS(ctx context.Context, e *connect.Env, name, dir, listen string, busy func() time.Duration) (*Daemon, error) {
 	return start(ctx, e, dir, "mds", "mds."+name, func(d *Daemon) error {
 		source, err := encryption.SourceOf(e.Conf)
 		if err != nil {
@@ -23,6 +34,7 @@ func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			Net: e.Net, Name: name, Listen: listen,
 			MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Cluster: e.Conf.Cluster, Admin: d.admin,
 			Log: e.Log.With().Str("daemon", "mds."+name).Logger(), Wrong: e.SeededBugs(),
+			BusyClock: busy, Cores: int(lean.Cores()),
 			Connected: func(cfg *mdsserver.Config, cluster *wire.Settings) { configureMDS(cfg, d.settings.Start(cluster)) },
 		}
 		run, err := mdsserver.Start(ctx, base)
