@@ -20,15 +20,16 @@ const (
 
 // Bootstrap makes the cluster: the first change of all.
 type Bootstrap struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Cluster  wire.UUID
-	Size     int
-	MinSize  int
-	MetaPGs  uint32
-	DataPGs  uint32
-	Mons     []clustermap.MonInfo
-	Adaptive bool `wire:"optional,3"` // see Policy
-	Level4   bool `wire:"optional,4"` // see Finalize
+	_msgpack  struct{} `msgpack:",as_array"`
+	Cluster   wire.UUID
+	Size      int
+	MinSize   int
+	MetaPGs   uint32
+	DataPGs   uint32
+	Mons      []clustermap.MonInfo
+	Adaptive  bool `wire:"optional,3"` // see Policy
+	Level4    bool `wire:"optional,4"` // see Finalize
+	AutoRanks bool `wire:"optional,5"` // see Policy
 }
 
 func (c *Bootstrap) String() string { return fmt.Sprintf("bootstrap cluster %v", c.Cluster) }
@@ -48,6 +49,7 @@ func (c *Bootstrap) apply(e *edit) error {
 	}
 	if c.Adaptive {
 		e.policy = adaptivePolicy()
+		e.policy.AutoRanks = c.AutoRanks
 	}
 	fs := e.fsMap()
 	fs.MetaPool, fs.DataPool, fs.NextInoRange, fs.MaxRanks = MetaPool, DataPool, 1, 1

@@ -157,13 +157,30 @@ func rankMay(from, to clustermap.RankState) bool {
 type FSRanks struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	N        uint32
+	Auto     bool `wire:"optional,5"` // the monitors choose the number from now on
+	// Why is set by the leader, which must not undo an administrator's choice.
+	Why string `wire:"optional,5"`
 }
 
-func (c *FSRanks) String() string { return fmt.Sprintf("set the number of ranks to %d", c.N) }
+func (c *FSRanks) String() string {
+	switch {
+	case c.Why != "":
+		return fmt.Sprintf("set the number of ranks to %d: %s", c.N, c.Why)
+	case c.Auto:
+		return "let the number of ranks follow the load"
+	}
+	return fmt.Sprintf("set the number of ranks to %d", c.N)
+}
 
 func (c *FSRanks) apply(e *edit) error {
 	if c.N < 1 || c.N > wire.MaxRanks {
 		return refuse(EINVAL, "a file system has 1 to %d ranks, not %d", wire.MaxRanks, c.N)
+	}
+	switch auto := e.old.policy().AutoRanks; {
+	case c.Why != "" && !auto:
+		return refuse(EAGAIN, "an administrator has just set the number of ranks")
+	case c.Auto != auto:
+		e.editPolicy().AutoRanks = c.Auto
 	}
 	if e.old.FS.MaxRanks == c.N {
 		return nil

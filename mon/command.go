@@ -167,7 +167,7 @@ var verbs = []verb{
 	{"fs allow-snapshots", "", 0, 0, (*Leader).allowSnapshots},
 	{"fs add-data-pool", "NAME", 1, 1, (*Leader).addDataPool},
 	{"fs rm-data-pool", "NAME", 1, 1, (*Leader).removeDataPool},
-	{"fs set ranks", "N", 1, 1, (*Leader).setRanks},
+	{"fs set ranks", "N|auto", 1, 1, (*Leader).setRanks},
 	{"pg give-up", "PG OSD UUID", 3, 3, func(l *Leader, a []string) (Change, error) {
 		m := l.state.OSD
 		for _, pg := range m.PGIDs() {
@@ -222,6 +222,9 @@ func (l *Leader) osd(s string) (clustermap.OSD, error) {
 
 // setRanks reads how many ranks there should be. One that is not to be any more hands over what it has and stops.
 func (l *Leader) setRanks(a []string) (Change, error) {
+	if a[0] == "auto" {
+		return l.automateRanks()
+	}
 	n, err := units.Count(a[0])
 	if err != nil {
 		return nil, fmt.Errorf("%q is no number of ranks", a[0])
@@ -617,7 +620,11 @@ func (l *Leader) showFS() any {
 
 		MetaPoolName  string   `json:"meta_pool_name"`
 		DataPoolNames []string `json:"data_pool_names"`
+
+		AutoRanks bool   `json:"auto_ranks"`
+		Overload  string `json:"overload,omitempty"`
 	}{DataPools: l.state.FS.DataPools(), Epoch: uint64(l.state.FS.Epoch), MetaPool: l.state.FS.MetaPool, DataPool: l.state.FS.DataPool, MaxRanks: l.state.FS.MaxRanks, Ranks: []rank{}, Standbys: []string{}}
+	out.AutoRanks, out.Overload = l.state.policy().AutoRanks, l.overload()
 	out.MetaPoolName = l.state.OSD.Pools[out.MetaPool].Name
 	for _, id := range out.DataPools {
 		out.DataPoolNames = append(out.DataPoolNames, l.state.OSD.Pools[id].Name)

@@ -48,6 +48,14 @@ func (s State) Logged(old State, c Change, at eventlog.Time) State {
 	switch c := c.(type) {
 	case *NoteOSD:
 		t.note(c.ID)
+	case *FSRanks:
+		if c.Why != "" && s.FS != old.FS {
+			t.add(eventlog.MDS, eventlog.Info, "ranks", "%v", c)
+		}
+	case *SettingEdit:
+		if c.Automatic {
+			t.add(eventlog.MDS, eventlog.Info, "ranks", "%v: further ranks need daemons", c)
+		}
 	case *Block:
 		if c.Instance.Kind == wire.KindClient && s.OSD.IsBlocklisted(c.Instance) && !old.OSD.IsBlocklisted(c.Instance) {
 			t.add(eventlog.Client, eventlog.Warn, c.Instance.String(), "evicted: %s", c.Reason)

@@ -400,6 +400,7 @@ func (l *Leader) decideSlow() {
 		return
 	}
 	l.decideUsage()
+	l.decideRankCount()
 	l.decideSurplus()
 	l.decideSpread()
 	l.decideGrowth()

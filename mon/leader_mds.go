@@ -21,6 +21,7 @@ type mdsWatch struct {
 	running uint64
 	leases  rankLeases
 	spread  rankSpread
+	demand  rankDemand
 
 	// formats has the newest metadata format that a holder of each rank has reported to this leader.
 	// An older daemon would take the rank's journal for damaged, so it is not assigned the rank.
@@ -35,6 +36,7 @@ type mdsLife struct {
 	follows wire.Rank // as in wire.MDSBeacon
 
 	canFollow bool // it is a standby that would
+	use       mdsUse
 }
 
 type ack struct {
@@ -91,6 +93,7 @@ func (l *Leader) beacon(ev Message, m *wire.MDSBeacon) {
 	}
 	d.info = clustermap.DaemonInfo{Name: m.Name, Instance: m.Instance, Addr: m.Addr}
 	d.conn, d.heardAt, d.format = ev.From, l.now, m.Format
+	d.use = mdsUse{int(m.LoadPercent), int(m.CachePercent), int(m.Cores), m.MissesCache}
 	w.leases.heard(m.Instance, l.now)
 	rank, in, holds := l.state.FS.Holder(m.Instance)
 	if holds {

@@ -15,6 +15,9 @@ type Policy struct {
 	Adaptive   bool     // the cluster was created with a policy, and new pools get AutoDomain
 	AutoDomain []uint32 // pools that move to a wider failure domain once there is one
 	AutoClass  bool     // the metadata moves to SSDs once there are enough
+
+	AutoRanks bool `wire:"optional,5"` // the number of ranks follows the load
+	AutoMDS   bool `wire:"optional,5"` // the monitors have set MDSPerServer, and may raise it
 }
 
 func adaptivePolicy() *Policy {

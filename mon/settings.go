@@ -13,6 +13,7 @@ import (
 type SettingEdit struct {
 	_msgpack    struct{} `msgpack:",as_array"`
 	Name, Value string
+	Automatic   bool `wire:"optional,5"` // the leader raises MDSPerServer
 }
 
 func (c *SettingEdit) String() string {
@@ -23,6 +24,12 @@ func (c *SettingEdit) String() string {
 }
 
 func (c *SettingEdit) apply(e *edit) error {
+	switch {
+	case c.Automatic && !e.old.mayAddDaemons():
+		return refuse(EAGAIN, "an administrator has just set %s", c.Name)
+	case c.Name == MDSPerServer && c.Automatic != e.old.policy().AutoMDS:
+		e.editPolicy().AutoMDS = c.Automatic
+	}
 	if e.old.Settings.Get(c.Name) == c.Value {
 		return nil
 	}

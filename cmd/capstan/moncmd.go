@@ -88,7 +88,7 @@ var pgWords = []word{
 var fsWords = []word{
 	{use: "status", short: "Show ranks and standbys", ask: []string{"fs", "dump"}, print: printFS},
 	{use: "dump", short: "Print the file system map", ask: []string{"fs", "dump"}},
-	{use: "set ranks N", short: "Set the number of active ranks", ask: []string{"fs", "set"}, args: 2},
+	{use: "set ranks N|auto", short: "Set the number of active ranks, or let it follow the load", ask: []string{"fs", "set"}, args: 2},
 	{use: "add-data-pool NAME", short: "Let layouts put file data into a pool", ask: []string{"fs", "add-data-pool"}, args: 1},
 	{use: "repaired RANK", short: "Allow a damaged rank to start again", ask: []string{"fs", "repaired"}, args: 1},
 }
@@ -176,8 +176,9 @@ func printTree(out io.Writer, v json.RawMessage) error {
 
 func printFS(out io.Writer, v json.RawMessage) error {
 	var fs struct {
-		MaxRanks int `json:"max_ranks"`
-		Ranks    []struct {
+		MaxRanks  int  `json:"max_ranks"`
+		AutoRanks bool `json:"auto_ranks"`
+		Ranks     []struct {
 			Rank              int
 			State, Name, Addr string
 			Wanted            bool
@@ -201,7 +202,11 @@ func printFS(out io.Writer, v json.RawMessage) error {
 	if len(fs.Standbys) > 0 {
 		standbys = "mds." + strings.Join(fs.Standbys, ", mds.")
 	}
-	_, err := printable.Fprintf(out, "wanted   %d ranks\nstandbys %s\n", fs.MaxRanks, standbys)
+	auto := ""
+	if fs.AutoRanks {
+		auto = ", chosen by load"
+	}
+	_, err := printable.Fprintf(out, "wanted   %d ranks%s\nstandbys %s\n", fs.MaxRanks, auto, standbys)
 	return err
 }
 

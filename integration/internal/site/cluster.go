@@ -22,7 +22,7 @@ type Cluster struct {
 	Admin   *harness.Node // runs commands, and suffers no fault
 	Servers []*Server
 	Clients []*Client
-	Ranks   int
+	Ranks   int // at least
 
 	t      *testing.T
 	guest  *Client
@@ -60,7 +60,7 @@ func New(t *testing.T, o Options) *Cluster {
 	c.AwaitHealthy()
 	if o.Ranks > 1 {
 		c.Ranks = o.Ranks
-		c.Admin.Must(fmt.Sprint("capstan fs set ranks ", o.Ranks))
+		c.Admin.Must(fmt.Sprint("capstan fs set ranks ", o.Ranks, " && capstan fs set ranks auto"))
 		c.AwaitHealthy()
 	}
 	return c

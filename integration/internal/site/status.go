@@ -30,8 +30,8 @@ func (c *Cluster) AwaitHealthy() health.Status {
 	return c.AwaitStatus("health ok", func(s health.Status) bool {
 		// With a rank on each server there is no standby, on purpose.
 		unwell := slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Code != "STANDBYS_TOO_FEW" || c.Ranks < 3 })
-		return !unwell && len(s.Mons) == 3 && len(s.OSDs) == 3*max(1, len(c.Servers[0].osdDisks)) && len(s.Ranks) == c.Ranks &&
-			len(s.Standbys) == 3-c.Ranks && s.PGs.Filling == 0 && s.Growing == nil
+		return !unwell && len(s.Mons) == 3 && len(s.OSDs) == 3*max(1, len(c.Servers[0].osdDisks)) && len(s.Ranks) >= c.Ranks &&
+			len(s.Standbys) == 3-len(s.Ranks) && s.PGs.Filling == 0 && s.Growing == nil
 	})
 }
 

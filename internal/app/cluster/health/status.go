@@ -131,6 +131,9 @@ func fetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if err := s.fetchSick(ctx, m); err != nil {
 		return nil, err
 	}
+	if err := s.fetchOverload(ctx, m); err != nil {
+		return nil, err
+	}
 	s.maps.Mons = m.MonMap().Mons
 	s.addMons(askMons(ctx, e, m.MonMap()))
 	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), e.Conf.Secure()) {

@@ -1,0 +1,177 @@
+package mon
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A snapshot needs all ranks, and more ranks fail more often. So a cluster gets them on demand.
+const (
+	busyPercent  = 60
+	sparePercent = 25 // a rank with less can take load from a busy one
+	roomPercent  = 50 // and one with less of its cache in use, directories
+
+	growAfter = 10 * second
+	// growForCacheAfter is longer, because a single pass over many files also misses the cache.
+	growForCacheAfter = 300 * second
+	adviseAfter       = 30 * second
+	shrinkAfter       = 24 * 3600 * second
+
+	coresPerMDS     = 4
+	maxAutomaticMDS = 16 // on a server: the highest value of MDSPerServer
+)
+
+// mdsUse is what a beacon says of a daemon's load. Older daemons say nothing.
+type mdsUse struct {
+	loadPercent, cachePercent, cores int
+	missesCache                      bool
+}
+
+// rankDemand notes since when there have been too few or too many ranks.
+type rankDemand struct {
+	ranks                  int
+	busy                   int // ranks
+	forCPU, forCache, idle condition
+}
+
+// condition measures how long something has been true.
+type condition struct {
+	holds bool
+	since int64
+}
+
+func (c *condition) note(holds bool, now int64) {
+	if holds != c.holds {
+		*c = condition{holds, now}
+	}
+}
+
+func (c condition) heldFor(ns, now int64) bool { return c.holds && now-c.since >= ns }
+
+// note takes the use of all ranks, or nil if one is not active. A further rank cannot help while the
+// balancer leaves one unused.
+func (d *rankDemand) note(ranks []mdsUse, now int64) {
+	if len(ranks) != d.ranks {
+		*d = rankDemand{ranks: len(ranks)}
+	}
+	var spare, room, missing, unknown bool
+	total := 0
+	d.busy = 0
+	for _, r := range ranks {
+		if r.loadPercent > busyPercent {
+			d.busy++
+		}
+		total += r.loadPercent
+		spare = spare || r.loadPercent < sparePercent
+		room = room || r.cachePercent < roomPercent
+		missing = missing || r.missesCache
+		unknown = unknown || r == mdsUse{}
+	}
+	d.forCPU.note(d.busy > 0 && !spare, now)
+	d.forCache.note(missing && !room, now)
+	d.idle.note(total < sparePercent*(len(ranks)-1) && !missing && !unknown, now)
+}
+
+// reason says why there should be more ranks, if the load has lasted so long.
+func (d *rankDemand) reason(lasted, now int64) string {
+	switch {
+	case d.forCPU.heldFor(lasted, now) && d.ranks == 1:
+		return fmt.Sprintf("the only rank is over %d %% busy", busyPercent)
+	case d.forCPU.heldFor(lasted, now):
+		return fmt.Sprintf("%d of %d ranks are over %d %% busy, and none is idle", d.busy, d.ranks, busyPercent)
+	case d.forCache.heldFor(growForCacheAfter+lasted, now):
+		return "the files in use do not fit into the ranks' caches"
+	}
+	return ""
+}
+
+func (l *Leader) rankUses() (uses []mdsUse) {
+	for r := range wire.Rank(l.state.FS.MaxRanks) {
+		in := l.state.FS.Ranks[r]
+		d := l.mdss.find(in.Daemon.Instance)
+		if d == nil || in.State != clustermap.RankActive {
+			return nil
+		}
+		uses = append(uses, d.use)
+	}
+	return uses
+}
+
+// decideRankCount adds a rank for each busy one, and removes one after a day without need.
+func (l *Leader) decideRankCount() {
+	const key = "number of ranks"
+	d := &l.mdss.demand
+	d.note(l.rankUses(), l.now)
+	if !l.state.policy().AutoRanks || l.state.Settings.Get("mds_balance") == "false" {
+		return
+	}
+	switch why, most := d.reason(growAfter, l.now), l.survivableRanks(); {
+	case why != "" && most > d.ranks:
+		l.decideOnce(key, &FSRanks{N: uint32(min(d.ranks+max(d.busy, 1), most)), Auto: true, Why: why})
+	case d.forCPU.heldFor(growAfter, l.now):
+		if count := l.moreDaemonsPerServer(); count != 0 {
+			l.decideOnce(key, &SettingEdit{Name: MDSPerServer, Value: strconv.Itoa(count), Automatic: true})
+		}
+	case d.idle.heldFor(shrinkAfter, l.now):
+		l.decideOnce(key, &FSRanks{N: uint32(d.ranks - 1), Auto: true, Why: "fewer have been enough for a day"})
+	}
+}
+
+// survivableRanks is how many ranks would keep a daemon if a server failed, or a daemon of the only server.
+func (l *Leader) survivableRanks() int {
+	byHost, all := map[string]int{}, 0
+	for _, d := range l.state.FS.Daemons() {
+		if !l.suspected(d) {
+			byHost[d.Host()]++
+			all++
+		}
+	}
+	lost := 1
+	if len(byHost) > 1 {
+		lost = slices.Max(slices.Collect(maps.Values(byHost)))
+	}
+	return min(all-lost, wire.MaxRanks)
+}
+
+func (s State) mayAddDaemons() bool {
+	return s.Servers != nil && (s.Settings.Get(MDSPerServer) == "" || s.policy().AutoMDS)
+}
+
+// moreDaemonsPerServer returns the next value of MDSPerServer, or 0. All servers must have followed the
+// last one, and have the cores for another daemon.
+func (l *Leader) moreDaemonsPerServer() int {
+	count, err := strconv.Atoi(l.state.Settings.Get(MDSPerServer))
+	if err != nil { // unset
+		count = 1
+	}
+	running := map[string]int{}
+	for _, d := range l.mdss.daemons {
+		if d.use.cores < (count+1)*coresPerMDS {
+			return 0
+		}
+		if _, _, holds := l.state.FS.Holder(d.info.Instance); holds || l.state.FS.Standbys[d.info.Instance] == d.info {
+			running[d.info.Host()]++
+		}
+	}
+	behind := func(n int) bool { return n < count }
+	if !l.state.mayAddDaemons() || count >= maxAutomaticMDS || slices.ContainsFunc(slices.Collect(maps.Values(running)), behind) {
+		return 0
+	}
+	return count + 1
+}
+
+// overload says why the ranks have been too few for a while, or is empty.
+func (l *Leader) overload() string { return l.mdss.demand.reason(adviseAfter, l.now) }
+
+func (l *Leader) automateRanks() (Change, error) {
+	if !l.state.finalized() {
+		return nil, refuse(EOPNOTSUPP, "the monitors choose the number of ranks only after an upgrade is complete: "+
+			"upgrade every monitor, then run `capstan mon finalize`")
+	}
+	return &FSRanks{N: l.state.FS.MaxRanks, Auto: true}, nil
+}
