@@ -27,7 +27,7 @@ var commands = []command{
 	{"figures", "what the manual publishes; rewrites its tables and chart", figures.Run},
 	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
-	{"ranks", "creates and stats on 1, 2 and 4 ranks", ranks.Rates},
+	{"ranks", "slowed ranks with ideal pins, and with the balancer", ranks.Run},
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Capstan with OSDS (3) OSDs and one rank. BINARY is the program to run, and PEER the variant. The
+# Capstan with OSDS (3) OSDs and one rank, or with one OSD and RANKS ranks.
+# BINARY is the program to run, and PEER the variant. The
 # cluster's files are in CLUSTER_DISK if that is set. BATCH allows batch reads. See common.sh for usage.
 . "$(dirname "$0")/common.sh"
 cluster=${CLUSTER_DISK:-$dir}/cluster
@@ -24,6 +25,7 @@ move_osds() {
 
 up() {
 	local flags=(${OSD_SIZE:+--osd-size "$OSD_SIZE"} ${OSDS:+--osds "$OSDS" --balance-every 0})
+	[ -z "${RANKS:-}" ] || flags+=(--ranks "$RANKS" --standbys 0 --osds 1 --pool-size 1)
 	if variant tls encrypted; then flags+=(--secure); fi
 	if variant encrypted; then
 		(umask 077 && head -c 32 /dev/urandom | base64 >"$dir/secret")
@@ -51,6 +53,11 @@ convert() {
 	sleep 4 # until the OSDs have reported the last writes
 	await 300 status_is 'all(pool["counted"] and not pool["waiting_bytes"] for pool in j.get("coding", []))'
 	admin config unset ec_after
+}
+
+ranks() {
+	await 60 status_is "[rank['state'] for rank in j['ranks']] == $RANKS * ['active']"
+	dev status --json | json '*(daemon["pid"] for daemon in j if daemon["role"] == "mds")'
 }
 
 used_bytes() { admin status --json | json 'sum(osd["used"] for osd in j["osds"])'; }

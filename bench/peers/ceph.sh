@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # CephFS on 127.0.0.1: a monitor, a manager, OSDS (3) BlueStore OSDs on sparse files, an active and a
 # standby MDS, and ceph-fuse with CEPH_FUSE_OPTS. PEER is the variant. See common.sh for usage.
+# With RANKS it has one OSD and that many active MDS daemons. This version's balancer is on by default.
 . "$(dirname "$0")/common.sh"
 conf=$dir/ceph.conf
 osd_prefix=$dir/osd.
 [ -z "${OSD_DISKS:-}" ] || osd_prefix=$OSD_DISKS/
+daemons='a b' replicas=3 min_replicas=2
+[ -z "${RANKS:-}" ] || daemons=$(seq -f r%g "$RANKS") replicas=1 min_replicas=1 OSDS=1
 monitor='[v2:127.0.0.1:13300,v1:127.0.0.1:16789]'
 
 check() { need ceph rados monmaptool ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse setfattr; }
@@ -27,8 +30,8 @@ write_conf() { # write_conf FSID
 		admin socket = $dir/run/\$name.\$pid.asok
 		log file = $dir/log/\$name.log
 		osd crush chooseleaf type = 0
-		osd pool default size = 3
-		osd pool default min size = 2
+		osd pool default size = $replicas
+		osd pool default min size = $min_replicas
 		osd pool default pg num = 32
 		osd pool default pg autoscale mode = off
 		mon allow pool size one = true
@@ -55,7 +58,7 @@ ready() { [[ $(admin mds stat) = *up:active* ]] && grep -Eq '^([0-9]+) pgs: \1 a
 
 up() {
 	local fsid uuid id
-	mkdir "$dir"/{run,mon,mgr,mds-a,mds-b}
+	mkdir "$dir"/{run,mon,mgr}
 	fsid=$(cat /proc/sys/kernel/random/uuid)
 	write_conf "$fsid"
 	monmaptool --create --fsid "$fsid" --addv a "$monitor" "$dir/monmap"
@@ -69,10 +72,11 @@ up() {
 		ceph-osd -c "$conf" -i $id --mkfs --osd-uuid "$uuid"
 		start osd.$id ceph-osd -c "$conf" -f -i $id
 	done
-	for id in a b; do start mds-$id ceph-mds -c "$conf" -f -i $id; done
+	for id in $daemons; do mkdir "$dir/mds-$id" && start mds-$id ceph-mds -c "$conf" -f -i $id; done
 	admin osd pool create meta 16 16
 	admin osd pool create data 32 32
 	admin fs new bench meta data
+	[ -z "${RANKS:-}" ] || admin fs set bench max_mds "$RANKS"
 	admin osd set noscrub
 	admin osd set nodeep-scrub
 	[ -z "${OSDS:-}" ] || admin balancer off
@@ -88,6 +92,13 @@ up() {
 	await 180 ready
 	remount
 	if variant ec; then setfattr -n ceph.dir.layout.pool -v coded "$dir/mnt-a"; fi
+}
+
+all_active() { [ "$(admin fs get bench | grep -c up:active)" = "$RANKS" ]; }
+
+ranks() {
+	await 180 all_active
+	cat "$dir"/pids/mds-*
 }
 
 used_bytes() { admin osd df -f json | json 'j["summary"]["total_kb_used_data"] * 1024'; }

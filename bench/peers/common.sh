@@ -1,8 +1,10 @@
-# Sourced by each peer's script, which is run as PEER.sh check|up|remount|evict|settle|down [DIR].
+# Sourced by each peer's script, which is run as PEER.sh check|up|remount|evict|settle|ranks|down [DIR].
 #
 #   check     fail, naming what to install, unless the peer can run here
 #   up        create DIR, start the servers and mount DIR/mnt-a and DIR/mnt-b
-#   remount   mount both again, with empty client caches; server caches stay warm
+#   remount   mount both again, with empty client caches; server caches stay warm. With MOUNTS, such
+#             as "mnt-1 mnt-2", it mounts those instead
+#   ranks     print the process ids of the RANKS metadata servers, if up was given that number
 #   evict     drop file data from the servers' caches
 #   settle    wait until all data has its final form, and print the bytes that the servers use
 #   down      unmount, stop what up started and delete DIR
@@ -11,6 +13,7 @@
 # and convert and used_bytes for settle. If OSD_DISKS is set, OSD n keeps its files in OSD_DISKS/n.
 set -euo pipefail
 action=${1:-} dir=${2:-}
+mounts=${MOUNTS:-mnt-a mnt-b}
 peer=$(basename "$0" .sh)
 
 die() {
@@ -49,9 +52,9 @@ unmount_client() { # unmount_client NAME SECONDS: fails if its process takes lon
 
 remount() {
 	local name
-	for name in mnt-a mnt-b; do unmount_client $name 30; done
-	for name in mnt-a mnt-b; do mount_client "$dir/$name"; done
-	for name in mnt-a mnt-b; do await 60 mountpoint -q "$dir/$name"; done
+	for name in $mounts; do unmount_client $name 30; done
+	for name in $mounts; do mkdir -p "$dir/$name" && mount_client "$dir/$name"; done
+	for name in $mounts; do await 60 mountpoint -q "$dir/$name"; done
 }
 
 variant() { # variant NAME...: succeeds if PEER is the script's name, a hyphen and one of these
@@ -71,6 +74,8 @@ uncache() { # uncache FILE...: drops them from the page cache
 evict() { die "cannot drop the caches of its servers"; }
 
 used_bytes() { die "cannot count the space that it uses"; }
+
+ranks() { die "has no ranks"; }
 
 convert() { :; }
 
@@ -95,7 +100,7 @@ clean_up() { :; } # a peer's own part of down
 down() {
 	local name file pid status=0
 	[ -d "$dir/pids" ] || die "no cluster in $dir"
-	for name in mnt-a mnt-b; do # ceph-fuse can outlive its mount for long
+	for name in $(cd "$dir" && echo mnt-*); do # ceph-fuse can outlive its mount for long
 		unmount_client $name 3 || echo "$peer: killing the process of $name" >&2
 	done
 	shopt -s nullglob
@@ -111,12 +116,12 @@ down() {
 
 main() {
 	case $action:$dir in
-	check:* | remount:/* | evict:/* | settle:/* | down:/*) "$action" ;;
+	check:* | remount:/* | evict:/* | settle:/* | ranks:/* | down:/*) "$action" ;;
 	up:/*)
 		mkdir "$dir"
 		mkdir "$dir"/{log,pids,mnt-a,mnt-b}
 		up
 		;;
-	*) die "usage: $0 check | up DIR | remount DIR | evict DIR | settle DIR | down DIR, where DIR is absolute" ;;
+	*) die "usage: $0 check | up DIR | remount DIR | evict DIR | settle DIR | ranks DIR | down DIR, where DIR is absolute" ;;
 	esac
 }
