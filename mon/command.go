@@ -358,6 +358,7 @@ func init() {
 		"df":           (*Leader).showPoolUsage,
 		"osd df":       (*Leader).showDF,
 		"osd dump":     (*Leader).showOSDs,
+		"overload":     (*Leader).showOverload,
 		"suspects":     (*Leader).showSuspects,
 		"osd notes":    (*Leader).showNotes,
 		"config ls":    (*Leader).showSettings,
@@ -621,10 +622,9 @@ func (l *Leader) showFS() any {
 		MetaPoolName  string   `json:"meta_pool_name"`
 		DataPoolNames []string `json:"data_pool_names"`
 
-		AutoRanks bool   `json:"auto_ranks"`
-		Overload  string `json:"overload,omitempty"`
+		AutoRanks bool `json:"auto_ranks"`
 	}{DataPools: l.state.FS.DataPools(), Epoch: uint64(l.state.FS.Epoch), MetaPool: l.state.FS.MetaPool, DataPool: l.state.FS.DataPool, MaxRanks: l.state.FS.MaxRanks, Ranks: []rank{}, Standbys: []string{}}
-	out.AutoRanks, out.Overload = l.state.policy().AutoRanks, l.overload()
+	out.AutoRanks = l.state.policy().AutoRanks
 	out.MetaPoolName = l.state.OSD.Pools[out.MetaPool].Name
 	for _, id := range out.DataPools {
 		out.DataPoolNames = append(out.DataPoolNames, l.state.OSD.Pools[id].Name)

@@ -168,6 +168,13 @@ func (l *Leader) moreDaemonsPerServer() int {
 // overload says why the ranks have been too few for a while, or is empty.
 func (l *Leader) overload() string { return l.mdss.demand.reason(adviseAfter, l.now) }
 
+func (l *Leader) showOverload() any {
+	return struct {
+		Auto     bool   `json:"auto_ranks"`
+		Overload string `json:"overload"`
+	}{l.state.policy().AutoRanks, l.overload()}
+}
+
 func (l *Leader) automateRanks() (Change, error) {
 	if !l.state.finalized() {
 		return nil, refuse(EOPNOTSUPP, "the monitors choose the number of ranks only after an upgrade is complete: "+

@@ -66,6 +66,7 @@ var monQueries = map[string]wire.Role{
 	"mon dump":     wire.RoleClient,
 	"df":           wire.RoleClient,
 	"osd df":       wire.RoleClient,
+	"overload":     wire.RoleClient,
 	"suspects":     wire.RoleClient,
 	"pg dump":      wire.RoleClient,
 	"osd tree":     wire.RoleAdmin,

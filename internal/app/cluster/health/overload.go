@@ -3,15 +3,20 @@ package health
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/monc"
 )
 
 // fetchOverload asks the leading monitor whether the ranks are too few. Older monitors do not know.
 func (s *Status) fetchOverload(ctx context.Context, m *monc.Client) error {
-	text, err := connect.MonCommand(ctx, m, "fs", "dump")
+	text, err := connect.MonCommand(ctx, m, "overload")
+	if refused := new(mon.Refused); errors.As(err, &refused) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
