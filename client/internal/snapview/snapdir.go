@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -176,11 +177,19 @@ func (v *View) rootByID(o *op.Op, ref wire.SnapRef) (*node, error) {
 	return v.rootOf(o, m.Snapshots[0], until)
 }
 
-// Remove deletes one.
+// Remove deletes one. A successor process goes by its id, since the name may be gone or used again.
 func (v *View) Remove(o *op.Op, snapDir wire.Ino, name string) error {
+	if o.At(mountstate.Deleting) {
+		_, err := v.change(o, wire.OpSnapDelete, wire.SnapRequest{Dir: o.Progress.Ino, ID: wire.SnapID(o.Progress.Tid)})
+		return err
+	}
 	x, err := v.named(o, snapDir, name)
 	if err != nil {
 		return err
+	}
+	if p := o.Progress; p != nil {
+		p.Ino, p.Tid = x.row.Root, wire.Tid(x.row.ID)
+		o.Reach(mountstate.Deleting)
 	}
 	_, err = v.change(o, wire.OpSnapDelete, wire.SnapRequest{Dir: x.row.Root, ID: x.row.ID})
 	if n := v.rootNode(&x.row); n != nil {

@@ -76,6 +76,7 @@ const (
 	Uncertain               // nobody can tell whether it took effect
 	Written                 // the data of a write was accepted
 	Storing                 // it is on its way to the OSDs, where other hosts may read and overwrite it
+	Deleting                // the snapshot of Ino whose id is Tid
 )
 
 // Inode is an inode that the kernel knows or knew, with its last known attributes.
