@@ -68,7 +68,7 @@ func clone(t *turn) error {
 	}
 	overQuota := strings.Contains(output, "quota exceeded") && mayExceedQuota(t.home.tree, []string{name}, bytesIn(source))
 	unreachable := noCluster.MatchString(output) && time.Since(began) >= 10*time.Second
-	if !overQuota && !unreachable && !t.outOfSpace(output) {
+	if !overQuota && !unreachable && !t.gaveUpRightly(output) {
 		return t.report(finding{rule: commandWorks, text: output})
 	}
 	return t.checkHome(t.mount, finding{rule: failedCall, text: output})
@@ -118,7 +118,7 @@ func (t *turn) mayLackRoom(output string, quotas []string, want filetree.Tree) b
 	refused := strings.Contains(output, "there is no room for both") || strings.Contains(output, "the restored state exceeds")
 	// The restore of a deleted directory saves no former state.
 	began := formerState.MatchString(output) || strings.Contains(output, "the copy is incomplete")
-	if t.outOfSpace(output) && !began {
+	if t.gaveUpRightly(output) && !began {
 		return true
 	}
 	return refused && (t.harm.Full || mayExceedQuota(t.home.tree, quotas, bytesIn(want)))
@@ -128,7 +128,7 @@ func (t *turn) judgeFailedRestore(quotas []string, output string) error {
 	if len(quotas) > 0 && strings.Contains(output, "hard links became copies because of a quota") {
 		return nil
 	}
-	if t.outOfSpace(output) { // the last room went while it ran
+	if t.gaveUpRightly(output) { // the last room went while it ran
 		return nil
 	}
 	return t.report(finding{rule: commandWorks, text: output})

@@ -27,7 +27,7 @@ func snapshotGroup(t *turn) error {
 		return err
 	}
 	gaveUp := strings.Contains(output, unix.EBUSY.Error()) && t.snapshotMayGiveUp(began)
-	if !ok && !gaveUp && !t.outOfSpace(output) {
+	if !ok && !gaveUp && !t.gaveUpRightly(output) {
 		return t.report(finding{rule: commandWorks, text: output})
 	}
 	for _, h := range t.homes {

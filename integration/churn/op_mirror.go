@@ -16,7 +16,7 @@ func (w *world) mirrorTarget() string { return path.Join(w.standby.Dir, "mnt", h
 // mirror runs a round to the second cluster, and compares its snapshot there with the model.
 func mirror(t *turn) error {
 	output, ok, err := t.capstan("mirror %s %s --json", t.abs(homesDir), t.mirrorTarget())
-	if err != nil || !ok && t.outOfSpace(output) {
+	if err != nil || !ok && t.gaveUpRightly(output) {
 		return err
 	}
 	if !ok && t.mirrorSnapshots && strings.Contains(output, "it has snapshots") && strings.Contains(output, "the round is incomplete") {

@@ -37,7 +37,7 @@ func (t *turn) bringBack(name string, want filetree.Tree) error {
 	switch {
 	case err != nil:
 		return err
-	case !ok && t.outOfSpace(output):
+	case !ok && t.gaveUpRightly(output):
 		want = nil
 	case !ok || !strings.Contains(output, "1 restored"):
 		return t.report(finding{rule: commandWorks, text: output})

@@ -6,7 +6,9 @@ import (
 	"os/exec"
 	"path"
 	"strings"
+	"time"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
 	"github.com/capstan-fs/capstan/integration/internal/site"
@@ -18,6 +20,8 @@ type turn struct {
 	op    string
 	mount *site.Client
 	uid   int // of the caller
+
+	commandTook time.Duration // the last one
 }
 
 func (wk *worker) newTurn(op string, mount *site.Client) *turn {
@@ -79,7 +83,9 @@ func (t *turn) capstan(format string, args ...any) (output string, ok bool, err 
 	if t.uid != 0 {
 		prefix = fmt.Sprintf("env -u CAPSTAN_CONF setpriv --reuid %d --regid %[1]d --clear-groups ", t.uid)
 	}
+	began := time.Now()
 	output, err = t.mount.Run(prefix + t.program + " " + line)
+	t.commandTook = time.Since(began)
 	end(output)
 	if _, failed := errors.AsType[*exec.ExitError](err); failed {
 		return output, false, nil
@@ -87,20 +93,23 @@ func (t *turn) capstan(format string, args ...any) (output string, ok bool, err 
 	return output, err == nil, err
 }
 
-// command runs capstan, which has to succeed unless the cluster is full. It returns errSkipped then.
+// command runs capstan, which has to succeed unless it gave up rightly. It returns errSkipped then.
 func (t *turn) command(format string, args ...any) error {
 	output, ok, err := t.capstan(format, args...)
 	switch {
 	case err != nil || ok:
 		return err
-	case t.outOfSpace(output):
+	case t.gaveUpRightly(output):
 		return errSkipped
 	}
 	return t.report(finding{rule: commandWorks, text: output})
 }
 
-func (t *turn) outOfSpace(output string) bool {
-	return t.harm.Full && strings.Contains(output, "no space left on device")
+// gaveUpRightly reports whether the last command has met a full cluster, or OSDs that took no writes for
+// as long as a sync waits.
+func (t *turn) gaveUpRightly(output string) bool {
+	stalled := t.commandTook >= client.FlushStall && strings.Contains(output, "ceph.mount.sync: input/output error")
+	return stalled || t.harm.Full && strings.Contains(output, "no space left on device")
 }
 
 // report judges findings of this operation.
