@@ -94,6 +94,7 @@ type Judge struct {
 	unexplainedSince int64
 	calmAt           int64 // until then the network as a whole is in doubt
 	homeLossSince    int64 // see examineHome; 0: it loses none
+	unheardSince     int64 // see examineInbound; 0: all is well
 }
 
 // New returns a Judge that knows nothing yet.
@@ -119,6 +120,7 @@ func (j *Judge) Decide(now int64) {
 	j.examineLinks(now)
 	j.examineDisks(now)
 	j.examineHome(now)
+	j.examineInbound(now)
 	var kept []*suspect
 	for _, s := range j.suspects {
 		if !j.cleared(now, s) {

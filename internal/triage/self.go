@@ -33,6 +33,9 @@ func (j *Judge) deafFor(now int64) int64 {
 		return 0
 	}
 	slices.Sort(silences)
+	if j.unheardSince != 0 {
+		return max(silences[(len(silences)-1)/2], now-j.unheardSince)
+	}
 	return silences[(len(silences)-1)/2]
 }
 
@@ -65,10 +68,34 @@ func (j *Judge) examineHome(now int64) {
 	}
 }
 
+// examineInbound notes whether large packets fail to reach the monitor's host. Its own probes then pass,
+// since their echoes are small, and so do most reports. But a daemon that has sent one large message is
+// not heard any more, although it answers probes.
+func (j *Judge) examineInbound(now int64) {
+	const lateMs, unheardAfter = 500, 3 * second / 2
+	failing, since := map[string]bool{}, now
+	for _, from := range j.roster.all {
+		for _, s := range from.links {
+			switch to := j.roster.find(s.Peer); {
+			case to == nil || !from.reporting(now) || from.host == to.host:
+			case to.host == j.home && s.SilentMs >= lateMs && to.runs(now):
+				failing[from.host] = true
+			case from.host == j.home && s.Sent > 0 && s.SilentMs < lateMs && now-to.heardAt >= unheardAfter:
+				failing[to.host] = true
+				since = min(since, to.heardAt)
+			}
+		}
+	}
+	j.unheardSince = 0
+	if since < now && len(failing) >= max(2, len(j.roster.hosts)/2) {
+		j.unheardSince = since
+	}
+}
+
 // Yield says why another monitor should lead, or returns "".
 func (j *Judge) Yield(now int64) string {
 	if deaf := j.deafFor(now); deaf >= yieldAfter {
-		return fmt.Sprintf("it has heard nothing from most servers for %d s", deaf/second)
+		return fmt.Sprintf("messages of most servers have not reached it for %d s", deaf/second)
 	}
 	if s := j.find(hostPart(j.home), Network); s != nil && (s.confirmed || !s.eitherEnd && now >= j.calmAt) {
 		return s.evidence

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -292,5 +293,21 @@ func TestAMemberThatPassesItsProbesIsDroppedLate(t *testing.T) {
 		if seconds != want+1 {
 			t.Errorf("dropped after %d s, want %d", seconds-1, want)
 		}
+	}
+}
+
+func TestALeaderThatGetsNoLargePacketsYieldsAndDropsNobody(t *testing.T) {
+	w := newWorld(t, shape{hosts: 3, disks: 1})
+	w.inject(fault{silent: towards(host(0)), unheard: either(port(1, 1), port(2, 1))})
+	w.run(5)
+	for pg, cfg := range w.state.OSD.PGs {
+		for _, id := range []wire.OSDID{1, 2} {
+			if o := w.state.OSD.OSDs[id]; !o.Up || !cfg.Has(clustermap.Member{ID: id, UUID: o.UUID}) {
+				t.Fatalf("pg %v has lost the healthy osd.%d: %+v", pg, id, cfg)
+			}
+		}
+	}
+	if !w.yielded {
+		t.Error("it still leads")
 	}
 }

@@ -32,6 +32,8 @@ type fault struct {
 	lossy  func(from, to *daemon) bool
 	disk   func(d *daemon, sinceMs uint32) wire.DiskState
 	dead   func(d *daemon) bool
+	// unheard daemons run, but their connection to the monitor is stuck.
+	unheard func(d *daemon) bool
 }
 
 type daemon struct {
@@ -133,6 +135,9 @@ func (w *world) step(ev mon.Event) (answer wire.Message) {
 }
 
 func (w *world) send(d *daemon, m wire.Message) wire.Message {
+	if w.fault.unheard != nil && w.fault.unheard(d) {
+		return nil
+	}
 	return w.step(mon.Message{From: mon.ConnID(1 + 100*d.host + d.port), Peer: d.instance, Msg: m, Level: wire.CurrentLevel})
 }
 
