@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/absence"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 )
@@ -24,7 +23,7 @@ func run(t *testing.T, seed uint64) []string {
 		t.Logf("refused calls: %v", &w.refused)
 		t.Logf("known failures met: %v", &w.met)
 	}()
-	defer w.explainFailure()
+	defer w.cluster.ExplainFailure()
 	d := &director{world: w, rng: rand.New(rand.NewPCG(seed, 0)), crew: startCrew(w, seed)}
 	d.crew.awaitOperations(12)
 
@@ -54,22 +53,6 @@ func run(t *testing.T, seed uint64) []string {
 	d.disaster()
 	d.logf("done")
 	return w.met.names()
-}
-
-// explainFailure logs what waits, while the last fault is still in place.
-func (w *world) explainFailure() {
-	if !w.t.Failed() {
-		return
-	}
-	show := func(node *harness.Node, command string) {
-		out, err := node.Run("timeout 20 capstan " + command)
-		w.t.Logf("capstan %s on %s (%v):\n%s", command, node.Name, err, out)
-	}
-	show(w.cluster.Admin, "health")
-	show(w.cluster.Admin, "events --since 3m")
-	for _, c := range w.cluster.Clients {
-		show(c.Node, "why")
-	}
 }
 
 // director runs on the test's goroutine. It injects the faults while the workers go on.

@@ -125,6 +125,7 @@ const expiryCycles = 30
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
 	cl := newCluster(t, "-o restart", site.Options{Disks: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: absence.Settings,
 		Limit: time.Duration(20+2*cycles) * time.Minute})
+	defer cl.ExplainFailure()
 	if pool != replicated {
 		cl.Admin.Must("capstan config set ec_after 1ms")
 		defer func() { t.Log(cl.Admin.Must("capstan df")) }()

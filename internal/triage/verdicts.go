@@ -63,7 +63,25 @@ func (j *Judge) Missed() map[wire.Instance]Missed {
 // Excused reports whether an OSD whose core has been silent for some time is only late.
 func (j *Judge) Excused(now int64, i wire.Instance, silence int64) bool {
 	d := j.roster.find(i)
-	return d != nil && d.reporting(now) && (silence < stuckAfter || loaded(d.disk) || latencyMs(d.disk) >= waitingMs)
+	if d == nil {
+		return j.maySeekLeader(now, i)
+	}
+	return d.reporting(now) && (silence < stuckAfter || loaded(d.disk) || latencyMs(d.disk) >= waitingMs)
+}
+
+// maySeekLeader reports whether an OSD that this leader has never heard may still be looking for it. The
+// former leader's host may be sick, and then complains about all others. So it takes two hosts to tell.
+func (j *Judge) maySeekLeader(now int64, i wire.Instance) bool {
+	if now-j.since >= doubtUntil || len(j.cluster.Hosts()) < 3 {
+		return false
+	}
+	missedBy := map[string]bool{}
+	for _, d := range j.roster.all {
+		if d.complaints[i].missedAt != 0 {
+			missedBy[d.host] = true
+		}
+	}
+	return len(missedBy) < 2
 }
 
 // KeepDown says why an OSD that is down may not boot yet, or returns "". returning says that this
@@ -126,6 +144,9 @@ func (j *Judge) KeepMember(now int64, primary, member wire.Instance, needed bool
 	from, to := j.roster.find(primary), j.roster.find(member)
 	if j.InDoubt(now) {
 		return "the leading monitor's own network may be at fault"
+	}
+	if to == nil && j.maySeekLeader(now, member) {
+		return "it may not have found the new leader yet"
 	}
 	if from == nil || to == nil || !to.reporting(now) {
 		return ""

@@ -311,3 +311,18 @@ func TestALeaderThatGetsNoLargePacketsYieldsAndDropsNobody(t *testing.T) {
 		t.Error("it still leads")
 	}
 }
+
+func TestASickHostDoesNotConvictAnOSDThatIsLateForANewLeader(t *testing.T) {
+	w := newWorld(t, small)
+	late, sick := w.byAddr["10.0.0.1:6801"], w.byAddr["10.0.0.2:6801"]
+	w.inject(fault{silent: towards(host(2)), unheard: port(1, 1)})
+	w.elect()
+	for range 4 {
+		w.send(sick, &wire.OSDFailure{Reporter: sick.osd(), Target: late.osd(), Instance: late.instance})
+		w.run(1)
+	}
+	w.fault.unheard = nil
+	w.run(10)
+	w.wantDown(host(2))
+	w.wantMembers(2)
+}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
@@ -52,4 +53,20 @@ func (c *Cluster) Roles() (leader, holder *Server) {
 		return leader != nil && holder != nil
 	})
 	return leader, holder
+}
+
+// ExplainFailure logs what waits if the test has failed. Defer it, so that the last fault is still in place.
+func (c *Cluster) ExplainFailure() {
+	if !c.t.Failed() {
+		return
+	}
+	show := func(node *harness.Node, command string) {
+		out, err := node.Run("timeout 20 capstan " + command)
+		c.t.Logf("capstan %s on %s (%v):\n%s", command, node.Name, err, out)
+	}
+	show(c.Admin, "health")
+	show(c.Admin, "events --since 15m")
+	for _, client := range c.Clients {
+		show(client.Node, "why")
+	}
 }
