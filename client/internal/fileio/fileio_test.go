@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	ct "github.com/capstan-fs/capstan/client/internal/clienttest"
 	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
@@ -196,4 +197,26 @@ func TestWriteOfACrashedProcessIsNotStoredTwice(t *testing.T) {
 			w.Noted(stored)
 		})
 	}
+}
+
+func TestSharedLockDoesNotLetACrashedWriteBeRepeated(t *testing.T) {
+	run(t, besideOthers, func(w *ct.World, h *inode.Handle) {
+		var progress mountstate.Progress
+		shared := heldlocks.Record(7, &wire.FileLock{Type: wire.LockRead, End: 100})
+		h.Inode.Locks.Restore(heldlocks.Mirror{}, &shared)
+		release := w.Objects.Hold()
+		first := w.Go(h.Inode, func(o *op.Op) error {
+			o.Progress = &progress
+			return w.Files.WriteData(o, h, []byte("mine"), 0, false)
+		}).Waits()
+		atCrash := progress
+		release()
+		first.Ends(nil)
+
+		w.Objects.Put(7, 0, "next")
+		w.Go(h.Inode, func(o *op.Op) error {
+			o.Progress = &atCrash
+			return w.Files.WriteData(o, h, []byte("mine"), 0, false)
+		}).Ends(op.ErrLost)
+	})
 }

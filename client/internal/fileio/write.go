@@ -167,7 +167,7 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		o.Reach(mountstate.Written)
 		return true, nil
 	}
-	if !appends && in.Locks.Empty() { // a file lock outlasts the process, and keeps other writers away
+	if !appends && !in.Locks.HasWriteLock() { // the lock outlasts the process, and keeps other writers away
 		o.Reach(mountstate.Storing)
 	}
 	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed
