@@ -178,45 +178,52 @@ func TestAStreamAsksForItsRangeAhead(t *testing.T) {
 func TestWriteOfACrashedProcessIsNotStoredTwice(t *testing.T) {
 	for stored, want := range map[string]error{"mine": nil, "next": op.ErrLost, "mi": op.ErrLost} {
 		run(t, besideOthers, func(w *ct.World, h *inode.Handle) {
-			write := func(progress *mountstate.Progress) *ct.Operation {
-				return w.Go(h.Inode, func(o *op.Op) error {
-					o.Progress = progress
-					return w.Files.WriteData(o, h, []byte("mine"), 0, false)
-				})
-			}
-			var progress mountstate.Progress
-			release := w.Objects.Hold()
-			first := write(&progress).Waits()
-			atCrash := progress
-			release()
-			first.Ends(nil)
-
-			w.Objects.Put(7, 0, stored)
-			write(&atCrash).Ends(want)
+			writeAcrossCrash(w, h, stored).Ends(want)
 			read(w, h, 0, len(stored)).Ends(nil)
 			w.Noted(stored)
 		})
 	}
 }
 
-func TestSharedLockDoesNotLetACrashedWriteBeRepeated(t *testing.T) {
-	run(t, besideOthers, func(w *ct.World, h *inode.Handle) {
-		var progress mountstate.Progress
-		shared := heldlocks.Record(7, &wire.FileLock{Type: wire.LockRead, End: 100})
-		h.Inode.Locks.Restore(heldlocks.Mirror{}, &shared)
-		release := w.Objects.Hold()
-		first := w.Go(h.Inode, func(o *op.Op) error {
-			o.Progress = &progress
-			return w.Files.WriteData(o, h, []byte("mine"), 0, false)
-		}).Waits()
-		atCrash := progress
-		release()
-		first.Ends(nil)
+func TestCrashedWriteIsRepeatedOnlyUnderAWriteLockOnItsRange(t *testing.T) {
+	for name, c := range map[string]struct {
+		lock wire.FileLock
+		want error
+		left string
+	}{
+		"shared":        {wire.FileLock{Type: wire.LockRead, End: 100}, op.ErrLost, "next"},
+		"another range": {wire.FileLock{Type: wire.LockWrite, Start: 4, End: 100}, op.ErrLost, "next"},
+		"a part":        {wire.FileLock{Type: wire.LockWrite, End: 2}, op.ErrLost, "next"},
+		"its range":     {wire.FileLock{Type: wire.LockWrite, End: 3}, nil, "mine"},
+		"flock":         {wire.FileLock{Type: wire.LockWrite, Flock: true}, nil, "mine"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, besideOthers, func(w *ct.World, h *inode.Handle) {
+				record := heldlocks.Record(7, &c.lock)
+				h.Inode.Locks.Restore(heldlocks.Mirror{}, &record)
+				writeAcrossCrash(w, h, "next").Ends(c.want)
+				read(w, h, 0, len(c.left)).Ends(nil)
+				w.Noted(c.left)
+			})
+		})
+	}
+}
 
-		w.Objects.Put(7, 0, "next")
-		w.Go(h.Inode, func(o *op.Op) error {
-			o.Progress = &atCrash
+// writeAcrossCrash writes "mine", replaces it with stored, and starts the write again as a successor would.
+func writeAcrossCrash(w *ct.World, h *inode.Handle, stored string) *ct.Operation {
+	write := func(progress *mountstate.Progress) *ct.Operation {
+		return w.Go(h.Inode, func(o *op.Op) error {
+			o.Progress = progress
 			return w.Files.WriteData(o, h, []byte("mine"), 0, false)
-		}).Ends(op.ErrLost)
-	})
+		})
+	}
+	var progress mountstate.Progress
+	release := w.Objects.Hold()
+	first := write(&progress).Waits()
+	atCrash := progress
+	release()
+	first.Ends(nil)
+
+	w.Objects.Put(7, 0, stored)
+	return write(&atCrash)
 }

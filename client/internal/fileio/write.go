@@ -92,7 +92,8 @@ func (f *Files) permitWrite(o *op.Op, h *inode.Handle, fl WriteFlags) error {
 // WriteData admits the data of a write() and puts it where it belongs. A wait may change everything,
 // so the checks begin again after each.
 func (f *Files) WriteData(o *op.Op, h *inode.Handle, data []byte, off uint64, appends bool) error {
-	if o.At(mountstate.Storing) {
+	// A lock outlasts a crashed process, and has kept other writers out of its range.
+	if o.At(mountstate.Storing) && !h.Inode.Locks.Excludes(off, off+uint64(len(data))) {
 		return f.confirmWrite(o, h, data, off)
 	}
 	var charge quota.Charge
@@ -167,7 +168,7 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		o.Reach(mountstate.Written)
 		return true, nil
 	}
-	if !appends && !in.Locks.HasWriteLock() { // the lock outlasts the process, and keeps other writers away
+	if !appends {
 		o.Reach(mountstate.Storing)
 	}
 	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed

@@ -61,6 +61,16 @@ func (s *Set) Empty() bool { return s.tree == nil }
 // HasWriteLock reports whether any owner has an exclusive lock.
 func (s *Set) HasWriteLock() bool { return s.writes > 0 }
 
+// Excludes reports whether one exclusive lock covers the bytes from off up to end. It visits all locks.
+func (s *Set) Excludes(off, end uint64) bool {
+	for l := range s.All() {
+		if l.Type == wire.LockWrite && (l.Flock || l.Start <= off && end <= l.End+1) {
+			return true
+		}
+	}
+	return false
+}
+
 // Version rises with every change.
 func (s *Set) Version() uint64 { return s.version }
 
