@@ -77,6 +77,21 @@ func TestWhatUsersSnapshotsKeepCountsAgainstTheirQuotas(t *testing.T) {
 	c.Must("fsck")
 }
 
+// No rank knows all the snapshots of a file with so many links, so the newest one keeps its old data.
+func TestSnapshotIsChargedOnlyForItsOwnLinkedFiles(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount("-o", "allow_other")
+	sh(t, m, "mkdir home other; install -d -o 1001 -g 1001 home/1001")
+	c.Must("quota", "set", m+"/home", "--default-user", "--bytes", "8MiB")
+	const linked = overwrite + "; for i in $(seq 9); do ln f $i; done"
+	sh(t, m+"/other", linked)
+	userRuns(t, 1001, m+"/home/1001", "", linked+"; mkdir .snap/1")
+
+	sh(t, m+"/other", overwrite)
+	userRuns(t, 1001, m+"/home/1001", "", overwrite+"; mkdir .snap/2")
+	userRuns(t, 1001, m+"/home/1001", "Disk quota exceeded", overwrite+"; mkdir .snap/3")
+}
+
 func TestRootGovernsSnapshots(t *testing.T) {
 	c := snapCluster(t, harness.Secure(), harness.Args("--standbys", "1"))
 	m := c.Mount("-o", "allow_other")

@@ -97,6 +97,7 @@ func (c *Cover) IsRoot(in *cache.Inode) bool {
 }
 
 // Keep returns what changes of the inode's objects must keep (SN6). in may be nil if it is not cached.
+// The root 0 stands for any. The others stay beside it, because only they are charged.
 func (c *Cover) Keep(in *cache.Inode) *wire.Keep {
 	if c.unused() {
 		return nil
@@ -108,9 +109,6 @@ func (c *Cover) Keep(in *cache.Inode) *wire.Keep {
 	keep := &wire.Keep{}
 	for _, m := range marks {
 		keep.ID, keep.Roots = max(keep.ID, m.ID), append(keep.Roots, m.Root)
-	}
-	if slices.Contains(keep.Roots, 0) {
-		keep.Roots = nil
 	}
 	return keep
 }

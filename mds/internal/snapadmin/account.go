@@ -202,7 +202,7 @@ func (p *accountPass) measure() {
 		}
 	}
 	slices.Sort(ids)
-	p.sweeper.Usage(ids, func(bytes map[wire.SnapID]uint64, err error) {
+	p.sweeper.OwnUsage(ids, func(bytes map[wire.SnapID]uint64, err error) {
 		if err != nil {
 			p.env.Errorf("measure what %d snapshots keep: %v", len(ids), err)
 			p.noteGrown(ids)

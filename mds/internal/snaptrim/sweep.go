@@ -4,6 +4,7 @@ package snaptrim
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -38,6 +39,18 @@ type Sweeper struct {
 // Usage sums the old data that the layers of each snapshot hold. ids must be ascending. One sweep serves
 // wire.MaxSwept of them.
 func (s *Sweeper) Usage(ids []wire.SnapID, done func(bytes map[wire.SnapID]uint64, err error)) {
+	s.sum(ids, func(wire.ListedLayer) bool { return true }, done)
+}
+
+// OwnUsage leaves out the layers that were kept only in doubt, which may be of anybody's files.
+func (s *Sweeper) OwnUsage(ids []wire.SnapID, done func(bytes map[wire.SnapID]uint64, err error)) {
+	s.sum(ids, func(l wire.ListedLayer) bool {
+		row := s.Table.Get(l.Snap)
+		return row != nil && slices.Contains(l.Roots, row.Root)
+	}, done)
+}
+
+func (s *Sweeper) sum(ids []wire.SnapID, counts func(wire.ListedLayer) bool, done func(map[wire.SnapID]uint64, error)) {
 	bytes := map[wire.SnapID]uint64{}
 	var measure func(ids []wire.SnapID)
 	measure = func(ids []wire.SnapID) {
@@ -47,7 +60,14 @@ func (s *Sweeper) Usage(ids []wire.SnapID, done func(bytes map[wire.SnapID]uint6
 		}
 		n := min(len(ids), wire.MaxSwept)
 		w := &sweep{Sweeper: s, first: wire.ListLayers(ids[:n], ""), pools: s.Pools(), bytes: bytes}
-		w.visit = func(_ []wire.ListedLayer, next func()) { next() }
+		w.visit = func(layers []wire.ListedLayer, next func()) {
+			for _, l := range layers {
+				if counts(l) {
+					w.poolBytes[l.Snap] += l.Bytes
+				}
+			}
+			next()
+		}
 		w.done = func() {
 			if w.err != nil {
 				done(nil, w.err)
@@ -64,8 +84,7 @@ func (s *Sweeper) Usage(ids []wire.SnapID, done func(bytes map[wire.SnapID]uint6
 // pauses for as long as that took, which leaves the disks at least half of their time. done gets the
 // snapshots with layers that the OSDs had no room to merge.
 func (s *Sweeper) Trim(ids []wire.SnapID, done func(unmerged map[wire.SnapID]bool, err error)) {
-	w := &sweep{Sweeper: s, first: wire.ListLayers(ids, ""), pools: s.Pools(), unmerged: map[wire.SnapID]bool{},
-		bytes: map[wire.SnapID]uint64{}}
+	w := &sweep{Sweeper: s, first: wire.ListLayers(ids, ""), pools: s.Pools(), unmerged: map[wire.SnapID]bool{}}
 	w.visit, w.done = w.trim, func() { done(w.unmerged, w.err) }
 	w.beginPool(1)
 }
@@ -162,7 +181,6 @@ func (w *sweep) list(pg wire.ObjectID, after string, done func()) {
 		}
 		w.seen = max(w.seen, l.PGNum)
 		for _, layer := range l.Layers {
-			w.poolBytes[layer.Snap] += layer.Bytes
 			after = wire.LayerName(layer.Snap, layer.Object)
 		}
 		w.visit(l.Layers, func() {
