@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import gc
 import os
 import pickle
 import subprocess
@@ -38,6 +39,17 @@ class ReadMany(WithFiles):
         paths: list[capstan.Item] = [odd, "link/s1", "set/c2/../c1/s1", self.set / "c1/s1", "large"]
         got = capstan.read_many(self.root, paths)
         self.assertTrue(got == [b"odd", contents(1), contents(1), contents(1), b"L" * (5 << 20)])
+
+    def test_absolute_paths_are_batched_beside_relative_ones(self) -> None:
+        paths = [f"{self.set}/{name(i)}" if i % 3 else name(i) for i in range(FILES)]
+        before = batched()
+        got = capstan.read_many(self.set, paths)
+        self.assertTrue(got == [contents(i) for i in range(FILES)])
+        self.assertEqual(capstan.read_many("/elsewhere", [(paths[1], 0, 4)]), [b"\0\0\0\1"])
+        self.assert_batched(before, FILES + 1)
+        with self.assertRaises(FileNotFoundError) as raised:
+            capstan.read_many(self.set, [paths[1], f"{self.set}/c1/missing"])
+        self.assertEqual(raised.exception.filename, f"{self.set}/c1/missing")
 
     def test_errors_name_their_file(self) -> None:
         paths = ["missing", name(1), "c1", "c1/s1/below", "n" * 20_000]
@@ -107,6 +119,29 @@ class Datasets(WithFiles):
         self.assertEqual(data[-1][1], want[-1][0])
         with self.assertRaises(IndexError):
             data[FILES]
+
+    def test_hidden_files_are_no_samples(self) -> None:
+        top = self.root / ".hidden-root"
+        for path in "0/a.b", ".DS_Store", "0/._a.b", "0/.ipynb_checkpoints/a.b":
+            (top / path).parent.mkdir(parents=True, exist_ok=True)
+            (top / path).touch()
+        self.assertEqual(capstan.Dataset(top).items, ["0/a.b"])
+
+    def test_a_listing_has_no_object_for_each_sample(self) -> None:
+        capstan.Dataset(self.set)[0]  # fills the interpreter's caches
+        gc.collect()
+        before = sys.getallocatedblocks()
+        data = capstan.Dataset(self.set)
+        data.__getitems__(range(len(data)))
+        gc.collect()
+        self.assertLess(sys.getallocatedblocks() - before, FILES // 2)
+
+    def test_a_changed_list_of_items_counts(self) -> None:
+        data = capstan.Dataset(self.set, label=str)
+        items: Any = data.items
+        del items[1:]
+        items.insert(0, name(5))
+        self.assertEqual([data[i][1] for i in range(len(data))], [name(5), name(0)])
 
     def test_a_subclass_keeps_its_samples(self) -> None:
         data = Reversed(self.set, [(name(3), 0, 4)])

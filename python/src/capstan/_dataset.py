@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from functools import cached_property
 from typing import Any, Callable, Generic, TypeVar, overload
 
 from ._items import Item, StrPath, to_path
+from ._listing import Listing
 from ._read import read_many
 
 Sample = TypeVar("Sample", covariant=True)
@@ -15,9 +17,10 @@ Sample = TypeVar("Sample", covariant=True)
 class Dataset(Generic[Sample]):
     """A map-style dataset that reads each batch of a DataLoader with one ``read_many``.
 
-    ``items`` are as for ``read_many``. Without them, the dataset has all files below ``root`` in
-    sorted order. A sample is ``transform(data)``, or the data itself. With ``label``, it is the
-    pair of that and ``label(path)``, where the path is relative to ``root``.
+    ``items`` are as for ``read_many``. Without them, the dataset has the files below ``root`` in
+    sorted order, except hidden ones and those in hidden directories. A sample is
+    ``transform(data)``, or the data itself. With ``label``, it is the pair of that and
+    ``label(path)``, where the path is relative to ``root``.
     """
 
     @overload
@@ -56,12 +59,24 @@ class Dataset(Generic[Sample]):
             raise TypeError(f"items is the single path {items!r}: put it in a list")
         # Not abspath, which would remove a ".." that follows a symbolic link.
         self.root = os.path.join(os.getcwd(), to_path(root))
-        self.items: Sequence[Item] = sorted(_files(self.root, "")) if items is None else items
+        if items is None:
+            self._listing = Listing(self.root)
+        else:
+            self.items = items
         self.transform = transform
         self.label = label
 
+    @cached_property
+    def items(self) -> Sequence[Item]:
+        """The items. The first use turns a listing into a list, which workers copy."""
+        return [self._listing[index] for index in range(len(self._listing))]
+
+    def _current(self) -> Sequence[Item] | Listing:
+        # Whoever has got the list may have changed it.
+        return self.items if "items" in vars(self) else self._listing
+
     def __len__(self) -> int:
-        return len(self.items)
+        return len(self._current())
 
     def __getitem__(self, index: int) -> Sample:
         return self._read([index])[0]
@@ -73,7 +88,8 @@ class Dataset(Generic[Sample]):
         return self._read(indices)
 
     def _read(self, indices: Iterable[int]) -> list[Sample]:
-        items = [self.items[index] for index in indices]
+        current = self._current()
+        items = [current[index] for index in indices]
         samples: list[Any] = read_many(self.root, items)
         if self.transform is not None:
             samples = [self.transform(data) for data in samples]
@@ -83,16 +99,3 @@ class Dataset(Generic[Sample]):
             )
             samples = [(sample, self.label(path)) for sample, path in zip(samples, paths)]
         return samples
-
-
-def _files(root: str, prefix: str) -> Iterator[str]:
-    """Yield relative paths. Unlike os.walk, this raises what it cannot list."""
-    with os.scandir(os.path.join(root, prefix)) as listing:
-        entries = list(listing)
-    for entry in entries:
-        if entry.is_dir():
-            yield from _files(root, prefix + entry.name + "/")
-        elif entry.is_file():
-            yield prefix + entry.name
-        elif entry.is_symlink():
-            entry.stat()  # raises for a broken link, whose sample would be missing

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Literal, overload
 
 from ._batch import DECLINED, read_batch
-from ._items import Item, StrPath, to_path, to_range
+from ._items import Item, Range, StrPath, to_path, to_range
 from ._plain import read_plain
 
 
@@ -40,8 +40,8 @@ def read_many(
 ) -> list[bytes] | list[bytes | OSError]:
     """Return the contents of files, in the order of ``items``.
 
-    An item is a path relative to ``root``, or ``(path, offset, length)``. A range that passes the
-    end of its file is cut there. Paths may lead out of ``root``, as with ``os.path.join``.
+    An item is a path, or ``(path, offset, length)``. A range that passes the end of its file is cut
+    there. A path is absolute or relative to ``root``, as with ``os.path.join``.
 
     The OSError of the first item that failed is raised. With ``errors="return"``, each error takes
     the place of its item's data instead. Up to ``threads`` threads read what cannot be batched.
@@ -54,7 +54,7 @@ def read_many(
         raise ValueError(f"threads is {threads}: want at least 1")
     directory = to_path(root)
     ranges = [to_range(item) for item in items]
-    answers = read_batch(directory, ranges)
+    answers = _read_batches(directory, ranges)
     declined = [r for r, a in zip(ranges, answers) if isinstance(a, int) and a == DECLINED]
     plain = iter(read_plain(directory, declined, threads))
     results: list[bytes | OSError] = []
@@ -70,3 +70,16 @@ def read_many(
             raise result
         results.append(result)
     return results
+
+
+def _read_batches(root: str, ranges: Sequence[Range]) -> list[bytes | int]:
+    """Like read_batch, which takes only relative paths, but for absolute ones too."""
+    absolute = [each for each in ranges if each[0].startswith("/")]
+    if not absolute:
+        return read_batch(root, ranges)
+    prefix = os.path.commonprefix([path for path, _, _ in absolute])
+    parent = prefix[: prefix.rfind("/") + 1]
+    below = [(path[len(parent) :].lstrip("/"), at, length) for path, at, length in absolute]
+    of_absolute = iter(read_batch(parent, below))
+    of_relative = iter(read_batch(root, [each for each in ranges if not each[0].startswith("/")]))
+    return [next(of_absolute if path.startswith("/") else of_relative) for path, _, _ in ranges]

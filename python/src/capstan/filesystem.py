@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import operator
 import os
-from collections.abc import Sequence
-from typing import Any, Literal, Optional, Union
+from collections.abc import Iterable
+from typing import Any, Literal, Optional, SupportsIndex, Union
 
 from fsspec.implementations.local import LocalFileSystem
 
-from ._items import Item, StrPath
+from ._items import StrPath
 from ._read import read_many
 
 _Bound = Optional[int]
-_Bounds = Union[_Bound, Sequence[_Bound]]
+_Bounds = Union[SupportsIndex, Iterable[Optional[SupportsIndex]], None]
 
 
 class CapstanFileSystem(LocalFileSystem):  # type: ignore[misc]
@@ -31,7 +32,7 @@ class CapstanFileSystem(LocalFileSystem):  # type: ignore[misc]
 
     def cat(
         self,
-        path: StrPath | list[StrPath],
+        path: StrPath | Iterable[StrPath],
         recursive: bool = False,
         on_error: Literal["raise", "omit", "return"] = "raise",
         start: _Bound = None,
@@ -39,9 +40,9 @@ class CapstanFileSystem(LocalFileSystem):  # type: ignore[misc]
         **options: Any,
     ) -> bytes | dict[str, bytes | OSError]:
         """Return the contents of one file, or a dict for a list, a pattern or a tree."""
-        paths: list[str] = self.expand_path(path, recursive=recursive)
-        is_single = not isinstance(path, list) and paths == [self._strip_protocol(path)]
-        if is_single:
+        asked = os.fspath(path) if isinstance(path, (str, os.PathLike)) else list(path)
+        paths: list[str] = self.expand_path(asked, recursive=recursive)
+        if isinstance(asked, str) and paths == [self._strip_protocol(asked)]:
             data: bytes = self.cat_file(paths[0], start=start, end=end, **options)
             return data
         errors: Literal["raise", "return"] = "raise" if on_error == "raise" else "return"
@@ -50,7 +51,7 @@ class CapstanFileSystem(LocalFileSystem):  # type: ignore[misc]
 
     def cat_ranges(
         self,
-        paths: Sequence[StrPath],
+        paths: Iterable[StrPath],
         starts: _Bounds,
         ends: _Bounds,
         max_gap: int | None = None,
@@ -65,7 +66,7 @@ class CapstanFileSystem(LocalFileSystem):  # type: ignore[misc]
         names = [self._strip_protocol(path) for path in paths]
         wanted = list(zip(names, _for_each(starts, names), _for_each(ends, names)))
         items = {} if options else _items(wanted)
-        batched = dict(zip(items, _read_absolute(list(items.values()))))
+        batched = dict(zip(items, read_many("/", items.values(), errors="return")))
         results = [
             batched[i] if i in batched else self._cat_one(*each, options)
             for i, each in enumerate(wanted)
@@ -85,12 +86,12 @@ class CapstanFileSystem(LocalFileSystem):  # type: ignore[misc]
         return data
 
 
-def _for_each(bounds: _Bounds, paths: list[str]) -> Sequence[_Bound]:
-    if not isinstance(bounds, Sequence):
-        return [bounds] * len(paths)
-    if len(bounds) != len(paths):
-        raise ValueError(f"{len(bounds)} starts or ends for {len(paths)} paths")
-    return bounds
+def _for_each(bounds: _Bounds, paths: list[str]) -> list[_Bound]:
+    """Return Python's own integers, since a difference of NumPy's unsigned ones wraps around."""
+    given = list(bounds) if isinstance(bounds, Iterable) else [bounds] * len(paths)
+    if len(given) != len(paths):
+        raise ValueError(f"{len(given)} starts or ends for {len(paths)} paths")
+    return [None if bound is None else operator.index(bound) for bound in given]
 
 
 def _items(wanted: list[tuple[str, _Bound, _Bound]]) -> dict[int, tuple[str, int, _Bound]]:
@@ -100,10 +101,3 @@ def _items(wanted: list[tuple[str, _Bound, _Bound]]) -> dict[int, tuple[str, int
         for i, (path, start, end) in enumerate(wanted)
         if (start or 0) >= 0 and (end or 0) >= 0
     }
-
-
-def _read_absolute(ranges: list[tuple[str, int, _Bound]]) -> list[bytes | OSError]:
-    prefix = os.path.commonprefix([path for path, _, _ in ranges])
-    root = prefix[: prefix.rfind("/") + 1]
-    items: list[Item] = [(path[len(root) :].lstrip("/"), at, n) for path, at, n in ranges]
-    return read_many(root, items, errors="return")
