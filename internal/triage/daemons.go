@@ -159,7 +159,21 @@ func (j *Judge) Report(now int64, i wire.Instance, m *wire.ProbeReport) *wire.Pr
 	d.links = m.Links[:min(len(m.Links), 2*maxTargets)]
 	d.disk = m.Disk
 	d.history.add(now, m.Disk)
+	j.complainOfUnheard(now, d)
 	return j.roster.plan(now, d)
+}
+
+// complainOfUnheard takes d's bad links to OSDs that a new leader has never heard for complaints. Their
+// heartbeats may pass, and the probes soon end, since no plan of this leader has them.
+func (j *Judge) complainOfUnheard(now int64, d *daemon) {
+	if now-j.since >= doubtUntil {
+		return
+	}
+	for _, s := range d.links {
+		if s.Peer.Kind == wire.KindOSD && bad(s) && j.roster.find(s.Peer) == nil {
+			j.Complain(now, d.instance, &wire.OSDFailure{Instance: s.Peer})
+		}
+	}
 }
 
 // Complain takes an OSD's report that a peer misses its heartbeats, or does so no longer.

@@ -326,3 +326,33 @@ func TestASickHostDoesNotConvictAnOSDThatIsLateForANewLeader(t *testing.T) {
 	w.wantDown(host(2))
 	w.wantMembers(2)
 }
+
+// The heartbeats of such a host are small, so they pass, and no OSD complains.
+func TestANewLeaderDoesNotWaitForAHostThatFailsItsProbes(t *testing.T) {
+	w := newWorld(t, small)
+	w.inject(fault{silent: towards(host(2))})
+	w.faultAt -= 5 * second // the former leader took so long to yield
+	w.fault.unheard = host(2)
+	w.elect()
+	w.run(3)
+	w.wantDown(host(2))
+}
+
+func TestBadProbesAloneDoNotConvictAnOSDThatIsLateForANewLeader(t *testing.T) {
+	for name, f := range map[string]fault{
+		"another host cannot reach it": {silent: between(host(2), host(1))},
+		"the switch loses packets":     {lossy: between(everybody, everybody)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, small)
+			f.unheard = port(1, 1)
+			w.inject(f)
+			w.faultAt -= 5 * second
+			w.elect()
+			w.run(5)
+			if late := w.byAddr["10.0.0.1:6801"].osd(); w.downs[late] != 0 {
+				t.Errorf("osd.%d was marked down", late)
+			}
+		})
+	}
+}
