@@ -43,6 +43,12 @@ func versionOf(dir getter, ino uint64) (version, error) {
 	return version{id, ino ^ live}, cmp.Or(idErr, inoErr, parseErr)
 }
 
+// InoMask returns the value whose XOR turns st_ino at or below dir into the number that a Change has.
+func InoMask(dir *nofollow.Node) (uint64, error) {
+	v, err := versionOf(getterOf(dir), dir.Ino)
+	return v.mask, err
+}
+
 // Pair is two snapshots of one directory. It compares single inodes, for a caller that walks them itself.
 type Pair struct{ old, new version }
 

@@ -219,7 +219,7 @@ func (x *restoration) plan(show func([]snapdiff.Change)) (p plan, err error) {
 		})
 	}
 	if err == nil {
-		err = needs.check(x.source, x.live)
+		err = needs.check(x.ctx, x.Jobs, x.source, x.live)
 	}
 	if err != nil {
 		p.base.Close()

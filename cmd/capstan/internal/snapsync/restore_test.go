@@ -207,6 +207,64 @@ func TestRestoreThatCannotFitLeavesNothingBehind(t *testing.T) {
 	expectSnapshots(t, top+"/home", "s")
 }
 
+func TestRestoreCountsHardLinksAgainstAQuota(t *testing.T) {
+	large := strings.Repeat("x", 100_000)
+	for name, c := range map[string]struct {
+		change func(t *testing.T, top string)
+		fits   bool
+	}{
+		"a deleted file had two names": {change: func(t *testing.T, top string) {
+			treetest.Must(t, os.Remove(top+"/home/a"), os.Remove(top+"/home/sub/b"))
+			clustertest.Write(t, top, files{"outside": large})
+		}},
+		"a changed file keeps a name outside": {change: func(t *testing.T, top string) {
+			clustertest.Write(t, top, files{"home/a": strings.ToUpper(large)})
+			treetest.Must(t, os.Link(top+"/home/a", top+"/outside"))
+		}},
+		"a new file keeps a name outside": {change: func(t *testing.T, top string) {
+			treetest.Must(t, os.Remove(top+"/home/single"))
+			clustertest.Write(t, top, files{"home/new": large})
+			treetest.Must(t, os.Link(top+"/home/new", top+"/outside"))
+		}},
+		"a deleted file has a name outside": {change: func(t *testing.T, top string) {
+			treetest.Must(t, os.Remove(top+"/home/shared"))
+		}},
+		"a new file loses both names": {fits: true, change: func(t *testing.T, top string) {
+			treetest.Must(t, os.Remove(top+"/home/a"), os.Remove(top+"/home/sub/b"))
+			clustertest.Write(t, top, files{"home/new": large})
+			treetest.Must(t, os.Link(top+"/home/new", top+"/home/newer"))
+		}},
+		"a name was moved out": {fits: true, change: func(t *testing.T, top string) {
+			treetest.Must(t, os.Rename(top+"/home/a", top+"/outside"))
+		}},
+		"the first name returns": {fits: true, change: func(t *testing.T, top string) {
+			treetest.Must(t, os.Remove(top+"/home/a"))
+		}},
+		"the second name returns": {fits: true, change: func(t *testing.T, top string) {
+			treetest.Must(t, os.Remove(top+"/home/sub/b"))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			top := newTree(t, files{"home/a": large, "home/single": large, "home/shared": large, "home/sub/": ""})
+			dir := top + "/home"
+			treetest.Must(t, os.Link(dir+"/a", dir+"/sub/b"), os.Link(dir+"/shared", top+"/shared"))
+			snapshot := clustertest.Snapshot(t, dir, "s")
+			c.change(t, top)
+			setQuota(t, top, wire.QuotaBytesXattr, "350000")
+			changed := treetest.Describe(t, dir)
+			_, err := newCopier(t).Restore(t.Context(), snapshot, RestoreOptions{})
+
+			if c.fits {
+				treetest.Must(t, err)
+				treetest.Same(t, snapshot, dir)
+				return
+			}
+			errtest.Contains(t, err, "exceeds the quota of")
+			treetest.Equal(t, treetest.Describe(t, dir), changed)
+		})
+	}
+}
+
 func TestDryRunOfARestoreOnlyListsTheChanges(t *testing.T) {
 	dir := newTree(t, earlier)
 	snapshot := clustertest.Snapshot(t, dir, "s")

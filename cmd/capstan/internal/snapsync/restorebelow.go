@@ -19,7 +19,7 @@ func (x *restoration) restoreBelow(undo func() error) error {
 		return x.checkChanges(x.ctx, x.live, x.result.Directory, batch)
 	})
 	if err == nil {
-		err = needs.check(x.source, x.live)
+		err = needs.check(x.ctx, x.Jobs, x.source, x.live)
 	}
 	if errors.Is(err, errNoRoom) && x.NoBackup { // without a snapshot, what is replaced is freed
 		err = nil

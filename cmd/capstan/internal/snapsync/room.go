@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ var errNoRoom = errors.New("there is no room for both the present and the restor
 type demand struct {
 	written int64
 	growth  map[wire.Owner]growth // wire.Everyone is for the quotas of directories
+	linked  linkedFiles           // not yet in the other fields
 }
 
 type growth struct {
@@ -34,7 +36,7 @@ type growth struct {
 
 func (d *demand) add(changes []snapdiff.Change) {
 	for _, c := range changes {
-		if c.New != nil && !c.Dir && c.New.Nlink > 1 { // it may be met under several names
+		if d.linked.add(c) {
 			continue
 		}
 		before, after := sizeOf(c.Old), sizeOf(c.New)
@@ -64,17 +66,40 @@ func (d *demand) count(st *syscall.Stat_t, by growth) {
 	if st == nil {
 		return
 	}
-	if d.growth == nil {
-		d.growth = map[wire.Owner]growth{}
-	}
 	for _, owner := range [...]wire.Owner{wire.Everyone, wire.UserOwner(st.Uid), wire.GroupOwner(st.Gid)} {
-		g := d.growth[owner]
-		d.growth[owner] = growth{g.bytes + by.bytes, g.files + by.files, g.added + by.added}
+		d.grow(owner, by)
 	}
 }
 
-// check compares the demand with the limits that the caller can see.
-func (d *demand) check(source, live *node) error {
+func (d *demand) grow(owner wire.Owner, by growth) {
+	if d.growth == nil {
+		d.growth = map[wire.Owner]growth{}
+	}
+	g := d.growth[owner]
+	d.growth[owner] = growth{g.bytes + by.bytes, g.files + by.files, g.added + by.added}
+}
+
+// check fails if the restore does not fit. It walks the source only if hard links may decide that.
+func (d *demand) check(ctx context.Context, jobs int, source, live *node) error {
+	err := d.total().checkLimits(source, live)
+	if err == nil || len(d.linked.arriving) == 0 {
+		return err
+	}
+	if err := d.linked.findStaying(ctx, jobs, source); err != nil {
+		return fmt.Errorf("look for the names of hard-linked files: %w", err)
+	}
+	return d.total().checkLimits(source, live)
+}
+
+// total includes the hard-linked files.
+func (d *demand) total() *demand {
+	sum := &demand{written: d.written, growth: maps.Clone(d.growth)}
+	d.linked.addTo(sum)
+	return sum
+}
+
+// checkLimits compares the demand with the limits that the caller can see.
+func (d *demand) checkLimits(source, live *node) error {
 	// Root's copy lifts a quota that the snapshot has too.
 	lifted, limitsBytes := os.Geteuid() == 0 && sameQuota(source, live), false
 	reported := false
