@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/printed"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func TestRestoreOnAFullCluster(t *testing.T) {
@@ -22,15 +23,23 @@ func TestRestoreOnAFullCluster(t *testing.T) {
 	sh(t, dir, "rm results; mv input renamed; head -c 30M /dev/urandom >>log")
 	shellIn(t, dir, "No space left", "dd if=/dev/urandom of=runaway bs=1M conv=fsync status=none")
 	refuses(t, c, []string{"no room", "--no-backup"}, "snap", "restore", snap)
-	var err error
-	for i := 0; err == nil; i++ { // metadata takes the rest, after which there are no snapshots either
-		name := fmt.Sprint(m, "/", i)
-		if err = os.Mkdir(name, 0o755); err == nil {
-			err = unix.Setxattr(name, "user.x", noise(byte(i), 60_000), 0)
+	// Metadata takes the rest, after which there are no snapshots either. A refusal does not show that
+	// the OSD stays full, since the rank may still free some space.
+	dirs := 0
+	testkit.Await(t, "a full OSD", func() error {
+		var err error
+		for ; err == nil; dirs++ {
+			name := fmt.Sprint(m, "/", dirs)
+			if err = os.Mkdir(name, 0o755); err == nil {
+				err = unix.Setxattr(name, "user.x", noise(byte(dirs), 60_000), 0)
+			}
+			time.Sleep(10 * time.Millisecond)
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	saysEventually(t, c, []string{"OSD_FULL"}, "health")
+		if out, _ := c.Run("health"); !strings.Contains(out, "OSD_FULL") { // it exits with 1 or 2 anyway
+			return fmt.Errorf("after %w, health says %s", err, out)
+		}
+		return nil
+	})
 
 	refuses(t, c, []string{"no room", "--no-backup"}, "snap", "restore", snap)
 	out, err := c.Run("snap", "restore", "--dry-run", snap) // it reports the lack of room if it gets a snapshot
