@@ -596,6 +596,22 @@ func TestRanksComeAndGo(t *testing.T) {
 	}
 }
 
+// A standby may be stopping when it is given a rank. It has read nothing, so it cannot say that nothing is left.
+func TestAStandbyThatStopsAsItGetsARankLeavesItFailed(t *testing.T) {
+	g := running(t)
+	g.beacon("a", 1, 1, clustermap.RankBoot)
+	g.beacon("a", 1, 2, clustermap.RankActive)
+	g.command("fs", "set", "ranks", "2")
+	g.beacon("b", 2, 1, clustermap.RankBoot)
+	g.beacon("b", 2, 2, clustermap.RankActive)
+	g.command("fs", "set", "ranks", "1")
+	g.beacon("b", 3, 1, clustermap.RankBoot)
+	g.beacon("b", 3, 2, clustermap.RankStopped)
+	if in := g.s.FS.Ranks[1]; in.State != clustermap.RankFailed || !g.s.FS.Wanted(1) {
+		t.Fatalf("wanted %v, %+v", g.s.FS.Wanted(1), in)
+	}
+}
+
 // A surplus rank that is told to stop, by who restarts daemons one after the other, while it still has something:
 // its directories must not wait until somebody raises the number of ranks.
 func TestAStoppedRankThatLeavesSomethingIsHeldAgain(t *testing.T) {
