@@ -24,6 +24,20 @@ func (l *Leader) daemonEnded(ev Message, i wire.Instance) {
 	}
 }
 
+// stopOfHolder returns the change that takes a rank from a daemon that reports a clean stop. A standby
+// may have been given the rank while it stopped. It then knows neither what the rank has, nor that an
+// earlier holder may still have a lease.
+func stopOfHolder(rank wire.Rank, in clustermap.RankInfo, m *wire.MDSBeacon) Change {
+	replaying := in.State == clustermap.RankReplay
+	switch {
+	case in.LeaseWait && (replaying || in.State == clustermap.RankCreating):
+		return &MDSFail{Rank: rank, Instance: m.Instance, Reason: "stopped"}
+	case replaying || m.Subtrees > 0: // a holder must serve what is left, whatever the number of ranks
+		return &MDSState{Rank: rank, Instance: m.Instance, State: clustermap.RankFailed}
+	}
+	return &MDSState{Rank: rank, Instance: m.Instance, State: clustermap.RankStopped}
+}
+
 // removeStandby precedes a fence, after which the FSMap's list of standbys could not lose i.
 func (l *Leader) removeStandby(i wire.Instance) {
 	if _, _, holds := l.state.FS.Holder(i); i.Kind == wire.KindMDS && !holds {

@@ -106,11 +106,7 @@ func (l *Leader) beacon(ev Message, m *wire.MDSBeacon) {
 		// The ack says that it is over: it goes out when the change is committed.
 		w.decided[m.Instance] = "stopped"
 		seq, inst := m.Seq, m.Instance
-		// A standby that was given the rank while it stopped cannot tell what the rank has.
-		if m.Subtrees > 0 || in.State == clustermap.RankReplay {
-			want = clustermap.RankFailed // it ended cleanly, and leaves something that a holder must serve, whatever the number of ranks
-		}
-		l.propose(&MDSState{Rank: rank, Instance: inst, State: want}, request{to: ev.From, tid: ev.Tid, reply: func(s State, err error) wire.Message {
+		l.propose(stopOfHolder(rank, in, m), request{to: ev.From, tid: ev.Tid, reply: func(s State, err error) wire.Message {
 			delete(w.decided, inst)
 			w.forget(inst)
 			w.leases.void(inst)

@@ -612,6 +612,20 @@ func TestAStandbyThatStopsAsItGetsARankLeavesItFailed(t *testing.T) {
 	}
 }
 
+// Nor does that standby know of the holder before it, which may still answer from memory (rule LS).
+func TestAStandbyThatStopsAsItGetsARankKeepsTheLeaseWait(t *testing.T) {
+	for _, reached := range []clustermap.RankState{clustermap.RankCreating, clustermap.RankActive} {
+		g := running(t)
+		g.beacon("a", 1, 1, clustermap.RankBoot)
+		g.beacon("a", 1, 2, reached)
+		g.beacon("a", 2, 1, clustermap.RankBoot)
+		g.beacon("a", 2, 2, clustermap.RankStopped)
+		if in := g.s.FS.Ranks[0]; !in.Daemon.Instance.IsZero() || !in.LeaseWait {
+			t.Errorf("after a holder that was %v: %+v", reached, in)
+		}
+	}
+}
+
 // A surplus rank that is told to stop, by who restarts daemons one after the other, while it still has something:
 // its directories must not wait until somebody raises the number of ranks.
 func TestAStoppedRankThatLeavesSomethingIsHeldAgain(t *testing.T) {
