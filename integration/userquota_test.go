@@ -58,7 +58,8 @@ func awaitCounted(t *testing.T, c *harness.Cluster, dir string) {
 	})
 }
 
-// wantUsageOfWalk compares the report with what lstat shows.
+// wantUsageOfWalk compares the report with what lstat shows. Writers must have synced, because only
+// lstat includes what they still buffer.
 func wantUsageOfWalk(t *testing.T, c *harness.Cluster, dir, when string) {
 	t.Helper()
 	want, got, seen := map[wire.Owner]wire.QuotaAmount{}, map[wire.Owner]wire.QuotaAmount{}, map[uint64]bool{}
@@ -84,8 +85,13 @@ func wantUsageOfWalk(t *testing.T, c *harness.Cluster, dir, when string) {
 		got[wire.GroupOwner(uint32(row.ID))] = wire.QuotaAmount{Bytes: row.Bytes.Used, Files: row.Files.Used}
 	}
 	if !maps.Equal(got, want) {
-		maps.DeleteFunc(want, func(o wire.Owner, a wire.QuotaAmount) bool { return got[o] == a })
-		t.Fatalf("%s, the report has %d rows and lacks %v", when, len(got), want)
+		for owner, amount := range want {
+			if got[owner] == amount {
+				delete(got, owner)
+				delete(want, owner)
+			}
+		}
+		t.Fatalf("%s, the report has %v in place of %v", when, got, want)
 	}
 }
 
@@ -109,11 +115,13 @@ func TestLongUsageByOwner(t *testing.T) {
 	c.Must("quota", "on", a)
 	awaitCounted(t, c, b)
 	wantProject()
+	c.Must("sync", filepath.Dir(a))
 	wantUsageOfWalk(t, c, b, "after counting")
 	must(t, errors.Join(os.Chown(a+"/1/link", 5, 6), os.Chown(a+"/1", 7, 8), os.Truncate(file(11), 1<<20), os.Truncate(file(12), 9999),
 		os.Rename(file(14), file(15)), os.Remove(file(16)), os.MkdirAll(a+"/0/x/y", 0o755), os.Symlink("target", a+"/0/x/l"),
 		os.Rename(a+"/0/x", a+"/1/x")))
 	failsWith(t, "a rename out of the tree", os.Rename(file(1), a+"/../out"), syscall.EXDEV)
+	c.Must("sync", filepath.Dir(a))
 	wantUsageOfWalk(t, c, b, "after changes")
 	c.Kill("mds.a")
 	wantUsageOfWalk(t, c, b, "after a failover")
