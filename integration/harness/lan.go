@@ -107,6 +107,9 @@ func (h *Node) Run(command string) (string, error) {
 		command = "{ " + command + " } >>log 2>&1; echo -n $!"
 	}
 	cmd := exec.Command("nsenter", "--target", strconv.Itoa(h.holder), "--net", "--uts", "bash", "-c", command)
+	// Linux divides the processors among sessions, and every daemon has its own. In the test's session,
+	// all mounts and commands together would get the share of one daemon.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Dir = h.Dir
 	cmd.Env = append(os.Environ(), "PATH="+h.lan.dir+":"+os.Getenv("PATH"), "CAPSTAN_CONF="+h.Dir+"/var/lib/capstan/capstan.conf")
 	out, err := cmd.CombinedOutput()

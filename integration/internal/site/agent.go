@@ -51,6 +51,7 @@ func StartAgent(t *testing.T, mountpoint string) *Agent {
 	must(t, err)
 	ours, theirs := os.NewFile(uintptr(pair[0]), "agent"), os.NewFile(uintptr(pair[1]), "agent")
 	cmd := exec.Command("/proc/self/exe", agentArg, mountpoint)
+	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // for a fair share of the processors, as in Node.Run
 	cmd.Stdin, cmd.Stderr = theirs, os.Stderr
 	conn, err := net.FileConn(ours)
 	must(t, errors.Join(err, cmd.Start(), ours.Close(), theirs.Close()))
