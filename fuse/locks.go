@@ -142,6 +142,7 @@ func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fu
 	}
 	if l.Type != wire.LockUnlock {
 		l.Job = fs.jobs.Of(in.Pid)
+		k.Job = l.Job // `capstan top` may start during the wait
 		fs.prepareLock(h, &l)
 	}
 	if l.Type == wire.LockUnlock || l.Type == wire.LockRead && fs.c.HoldsWriteLock(h.f) {

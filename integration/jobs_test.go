@@ -61,8 +61,9 @@ func TestLoadAndLocksHaveTheNamesOfJobs(t *testing.T) {
 	startJob(42, scriptOf(1001, a+"/scratch", `exec 3>"$1/out"; while :; do printf '%9999s' x >&3; sleep 0.05; done`))
 	startJob(43, scriptOf(1001, a+"/scratch", `umask 0; flock "$1/lock" sh -c ': >"$0/held"; exec sleep 600' "$1"`))
 	keepRunning(t, scriptOf(1002, b+"/scratch", `until [ -e "$1/held" ]; do sleep 0.1; done; flock "$1/lock" true`))
+	startJob(44, scriptOf(1002, b+"/scratch", `until [ -e "$1/held" ]; do sleep 0.1; done; flock "$1/lock" true`))
 
-	saysEventually(t, c, []string{"slurm:43"}, "locks", a+"/scratch/lock")
+	saysEventually(t, c, []string{"slurm:43", "slurm:44"}, "locks", a+"/scratch/lock")
 	saysEventually(t, c, []string{"in job slurm:43"}, "why")
 	testkit.Await(t, "a row for each job", func() bool {
 		var frame printed.Frame
@@ -75,7 +76,8 @@ func TestLoadAndLocksHaveTheNamesOfJobs(t *testing.T) {
 		if math.Abs(ops-frame.Total.Ops) > 0.001 {
 			t.Errorf("the jobs have %v ops/s, of %v", ops, frame.Total.Ops)
 		}
-		return rows["slurm:41"].ByOp["mkdir"] > 0 && rows["slurm:41"].Write == 0 && rows["slurm:42"].Write > 0 && rows[""].Waiting > 0
+		return rows["slurm:41"].ByOp["mkdir"] > 0 && rows["slurm:41"].Write == 0 && rows["slurm:42"].Write > 0 &&
+			rows[""].Waiting > 0 && rows["slurm:44"].Waiting > 0
 	})
 	if out := says(t, c, []string{"JOB", "slurm:42"}, "top", "--by", "job", "--job", "42"); strings.Contains(out, "slurm:41") {
 		t.Errorf("--job 42 shows another:\n%s", out)

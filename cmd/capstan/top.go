@@ -41,7 +41,7 @@ func topCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "top [DIRECTORY]", Short: "Show the busiest users, jobs, clients and directories", Args: cobra.MaximumNArgs(1),
 		Long: `Shows metadata operations, bytes and lock waits per second, in all or below DIRECTORY.
 It keeps a terminal up to date until q is pressed. Elsewhere it prints one report, or --count.
-DIRECTORY is on a local mount or relative to the root. A job is a Slurm job or a pod.`,
+DIRECTORY is on a local mount or relative to the root. A job is a Slurm or PBS job, or a pod.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := f.parse(); err != nil {
 				return err
@@ -74,7 +74,7 @@ DIRECTORY is on a local mount or relative to the root. A job is a Slurm job or a
 	cmd.Flags().StringVar(&f.sort, "sort", string(top.ByLoad), "sort by load, ops, bytes or waits")
 	cmd.Flags().StringVar(&f.user, "user", "", "show only the user with this `name` or uid")
 	cmd.Flags().StringVar(&f.query.Client, "client", "", "show only clients whose id or host:mountpoint contains this")
-	cmd.Flags().StringVar(&f.query.Job, "job", "", "show only the Slurm job or pod with this `name`")
+	cmd.Flags().StringVar(&f.query.Job, "job", "", "show only the job or pod with this `name`")
 	cmd.Flags().StringVar(&f.metrics, "metrics", "", "serve the busiest jobs to Prometheus at this `address`")
 	cmd.Flags().IntVar(&f.query.Depth, "depth", 0, "sum up directories so many levels below DIRECTORY")
 	cmd.Flags().IntVar(&f.query.Limit, "rows", 0, "rows in each table, 0 for all (default: what fits, or 10)")

@@ -1,5 +1,5 @@
-// Package jobs tells which Slurm job or Kubernetes pod a thread belongs to. It goes by the thread's cgroups,
-// which a program cannot choose, unlike its environment.
+// Package jobs tells which Slurm job, PBS job or Kubernetes pod a thread belongs to. It goes by the thread's
+// cgroups, which a program cannot choose, unlike its environment.
 package jobs
 
 import (
@@ -18,32 +18,49 @@ const (
 	cacheFor = 2 * time.Second
 )
 
-var (
-	// Slurm names a job by its number, or from version 25.11 on by a unique id.
-	slurmJob = regexp.MustCompile(`/(?:slurm[^/]*/uid_\d+|[^/]*slurmstepd[^/]*\.scope)/(?:job_(\d{1,20})|(s[0-9A-Z]{13}))(?:/|$)`)
+// kinds has the cgroups of each kind of job. The pattern's groups together are the id.
+var kinds = []struct {
+	name    string
+	pattern *regexp.Regexp
+}{
+	// Slurm names a job by its number, or from version 26.05 on by a unique id.
+	{"slurm", regexp.MustCompile(`/(?:slurm[^/]*/uid_\d+|[^/]*slurmstepd[^/]*\.scope)/(?:job_(\d{1,20})|(s[0-9A-Z]{13}))(?:/|$)`)},
+	// The number may be followed by an array's index, and by the server's name, which is left out.
+	{"pbs", regexp.MustCompile(`/pbs(?:_jobs|pro)\.service/job(?:id|s)/(\d{1,20})(\[\d{1,20}\])?(?:[./]|$)`)},
 	// Seen from a container's cgroup namespace, the path of another pod begins with "/..".
-	pod = regexp.MustCompile(`(?:kubepods|^/\.\.).*?[/-]pod([0-9a-f]{8}[0-9a-f_-]{24,28})(?:\.slice)?(?:/|$)`)
-)
+	{"pod", regexp.MustCompile(`(?:kubepods|^/\.\.).*?[/-]pod([0-9a-f]{8}[0-9a-f_-]{24,28})(?:\.slice)?(?:/|$)`)},
+}
 
-// Parse returns "slurm:ID" or "pod:UID" for the content of /proc/PID/cgroup, or else "".
+// Parse returns "slurm:ID", "pbs:ID" or "pod:UID" for the content of /proc/PID/cgroup, or else "".
 func Parse(cgroups string) string {
 	for line := range strings.Lines(cgroups) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		path, _, _ := strings.Cut(fields[len(fields)-1], "/user@") // users name the cgroups of their own systemd
-		job, inPod := slurmJob.FindStringSubmatchIndex(path), pod.FindStringSubmatchIndex(path)
-		switch { // the outer one, because a job or pod may be allowed to make cgroups of its own
-		case job != nil && (inPod == nil || job[1] < inPod[1]):
-			return string(slurmJob.ExpandString(nil, "slurm:$1$2", path, job))
-		case inPod != nil:
-			return "pod:" + strings.ReplaceAll(path[inPod[2]:inPod[3]], "_", "-")
+		if job := outermost(path); job != "" {
+			return job
 		}
 	}
 	return ""
 }
 
+// outermost ignores a job inside another, which may be allowed to make cgroups of its own.
+func outermost(path string) (job string) {
+	for _, kind := range kinds {
+		if match := kind.pattern.FindStringSubmatchIndex(path); match != nil {
+			id := string(kind.pattern.ExpandString(nil, "$1$2", path, match))
+			job = kind.name + ":" + strings.ReplaceAll(id, "_", "-")
+			path = path[:match[1]]
+		}
+	}
+	return job
+}
+
 // Matches reports whether a job is the one that somebody has typed, with or without its kind.
 func Matches(job, typed string) bool {
-	_, id, _ := strings.Cut(job, ":")
+	kind, id, _ := strings.Cut(job, ":")
+	if kind == "pbs" {
+		typed, _, _ = strings.Cut(typed, ".") // qstat adds the server
+	}
 	return job == typed || id == typed
 }
 

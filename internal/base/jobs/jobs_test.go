@@ -19,6 +19,10 @@ func TestParse(t *testing.T) {
 		"0::/../../pod" + uid + "/3f2a\n":                                                            "pod:" + uid,
 		"0::/kubepods/pod" + uid + "/3f2a/slurmstepd.scope/job_1\n":                                  "pod:" + uid,
 		"0::/system.slice/slurmstepd.scope/job_5/step_0/kubepods/pod" + uid + "\n":                   "slurm:5",
+		"4:memory:/pbs_jobs.service/jobid/7002.head.example\n":                                       "pbs:7002",
+		"4:cpuset:/pbspro.service/jobid/7002[13].head\n":                                             "pbs:7002[13]",
+		"0::/pbs_jobs.service/jobs/7002/slurmstepd.scope/job_1\n":                                    "pbs:7002",
+		"0::/system.slice/slurmstepd.scope/job_5/pbs_jobs.service/jobs/7002\n":                       "slurm:5",
 		"0::/system.slice/slurmstepd.scope/system\n":                                                 "",
 		"0::/user.slice/user-1000.slice/user@1000.service/app.slice/slurmstepd.scope/job_1/step_0\n": "",
 		"0::/\n": "",
@@ -26,6 +30,14 @@ func TestParse(t *testing.T) {
 	} {
 		if got := Parse(cgroups); got != want {
 			t.Errorf("%q gives %q, want %q", cgroups, got, want)
+		}
+	}
+}
+
+func TestAPBSJobMayBeTypedWithItsServer(t *testing.T) {
+	for typed, want := range map[string]bool{"72": true, "pbs:72": true, "72.head": true, "7.head": false} {
+		if Matches("pbs:72", typed) != want {
+			t.Errorf("%q: want %v", typed, want)
 		}
 	}
 }
