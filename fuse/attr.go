@@ -12,6 +12,9 @@ import (
 
 const blockSize = 4096
 
+// fileIOSize is the st_blksize of files. Programs size their buffers by it, and each write is a request.
+const fileIOSize = 128 << 10
+
 func (fs *fileSystem) fillAttr(out *fuse.Attr, a *client.Attr) {
 	out.Ino = uint64(fs.c.ShownIno(a.Ino))
 	out.Size = a.Size
@@ -27,6 +30,9 @@ func (fs *fileSystem) fillAttr(out *fuse.Attr, a *client.Attr) {
 	out.Uid, out.Gid = a.UID, a.GID
 	out.Rdev = a.Rdev
 	out.Blksize = blockSize
+	if a.Mode&unix.S_IFMT == unix.S_IFREG {
+		out.Blksize = fileIOSize
+	}
 }
 
 // fillEntry tells the kernel of an inode. Timeouts of names are tell's (names.go).
