@@ -154,7 +154,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 		return fs.own.getAttr(w, in.NodeId, out)
 	}
 	k := fs.caller(&in.InHeader)
-	if a, some := fs.c.Modes(fs.ino(in.NodeId)); some && fs.watches && inCall(in.Pid, walks) {
+	if a, some := fs.c.Modes(fs.ino(in.NodeId)); some && fs.watches && checksPermission(in.Pid) {
 		fs.fillAttr(&out.Attr, &a)
 		return fuse.OK
 	}

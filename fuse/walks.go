@@ -34,7 +34,7 @@ func readCall(thread uint32) (line []byte, running bool) {
 		return nil, false
 	}
 	b := make([]byte, 256)
-	n, err := readCallFile(thread, b)
+	n, err := callFiles.read(thread, b)
 	if running = bytes.HasPrefix(b, []byte("running")); err != nil || running {
 		return nil, running
 	}
