@@ -21,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/pace"
+	"github.com/capstan-fs/capstan/client/internal/pathread"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/prefetch"
 	"github.com/capstan-fs/capstan/client/internal/quota"
@@ -53,6 +54,8 @@ type Config struct {
 	CacheDir    string // keeps file data on a local disk; empty: none does
 	CacheSize   int64  // bytes there; 0: most of its free space
 	CacheSecret []byte // encrypts that data, and must differ between clusters
+
+	SampleCache int64 // bytes in which ReadPath keeps its results; 0: none
 
 	Now func() int64 // nil: CLOCK_BOOTTIME in ns; scenes bring their own
 
@@ -89,6 +92,7 @@ type Client struct {
 	locks    *filelock.Locks
 	names    *namespace.Namespace
 	snaps    *snapview.View
+	samples  *pathread.Samples
 	recovery *recovery.Recovery
 	pacer    *pace.Pacer
 	kernel   kernelCache
@@ -285,6 +289,7 @@ func (c *Client) tick(last, period int64) (now int64) {
 	c.caps.Tick(o, now)
 	c.walk.Tick(o, now)
 	c.walk.Dormant.Tick(o, now)
+	c.samples.Tick(now)
 	for _, s := range c.sessions.All() {
 		s.SendReleases()
 	}

@@ -22,5 +22,5 @@ func (c *Client) ReadPath(k *Caller, r *PathRead) (data []byte, _ error) {
 	defer func() { c.pacer.Charge(pace.UserOf(k), pace.Bytes, len(data)) }()
 	o := c.env.Begin(k)
 	defer o.End()
-	return (&pathread.Reader{Names: c.names, Snaps: c.snaps}).Read(o, r)
+	return (&pathread.Reader{Names: c.names, Snaps: c.snaps, Samples: c.samples}).Read(o, r)
 }

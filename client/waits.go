@@ -75,6 +75,9 @@ type Metrics struct {
 	DiskHit, DiskMissed, DiskStored uint64 // bytes, of the disk cache
 	DiskErrors                      uint64
 	Woken                           uint64 // dormant caps that were used again
+
+	SampleHit    uint64 // bytes that ReadPath has found in memory
+	SampleMemory int64
 }
 
 // Stats of a mount, for people and tests.
@@ -154,6 +157,8 @@ func (c *Client) Metrics() Metrics {
 	m.Dirty = c.dirtyFiles(o)
 	disk := c.files.Disk.Stats()
 	m.DiskHit, m.DiskMissed, m.DiskStored, m.DiskErrors, m.Woken = disk.Hit, disk.Missed, disk.Stored, disk.Errors, c.walk.Dormant.Woken.Load()
+	samples := c.samples.Stats()
+	m.SampleHit, m.SampleMemory = samples.Hit, samples.Memory
 	m.PrefetchUsed, m.PrefetchWasted = c.walk.Bytes()
 	objects, connected := c.store.Granter.(netObjects)
 	if o.End(); connected {

@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pathread"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/prefetch"
 	"github.com/capstan-fs/capstan/client/internal/quota"
@@ -114,7 +115,11 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	if cfg.CacheDir != "" {
 		c.files.Disk = diskcache.New(diskcache.Config{Dir: cfg.CacheDir, Size: cfg.CacheSize, Secret: cfg.CacheSecret}, cfg.Log)
 		c.walk.Dormant = &dormant.Caps{Live: caps, Limit: max(cfg.ReadAheadMax, readahead.MaxBytes)}
-		c.trim.Releasing, sessions.Optional = c.walk.Dormant.Retire, wire.ClientDiskCache
+		c.trim.Releasing = c.walk.Dormant.Retire
+	}
+	c.samples = pathread.NewSamples(cfg.SampleCache)
+	if cfg.CacheDir != "" || cfg.SampleCache > 0 {
+		sessions.Optional = wire.ClientDiskCache
 	}
 	inodes.AddChecks(caps.Check, data.Check, inlines.Check, ahead.Check, changes.Check, c.walk.Check,
 		c.walk.Dormant.Check, c.recovery.Check)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"path"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -30,6 +31,8 @@ const (
 )
 
 func isBatchNode(node uint64) bool { return node>>inoBits == batchTag }
+
+func batchDir(node uint64) wire.Ino { return wire.Ino(node % (1 << inoBits)) }
 
 // batchFiles serves the batch files of a mount; see docs/internals/data.md.
 type batchFiles struct {
@@ -131,7 +134,7 @@ func (b *batchFiles) submit(in *fuse.IoctlIn, arg []byte) fuse.Status {
 	}
 	s := &submission{files: b, caller: caller, mount: b.fs.mounted.refresh()}
 	s.k = client.Caller{UID: caller.Creds.UID, GID: caller.Creds.GID, PID: in.Pid, Thread: true, Cancel: q.Closed(), Op: "BATCH",
-		Ino: wire.Ino(in.NodeId % (1 << inoBits)), Job: b.fs.caller(&in.InHeader).Job, NoReadAhead: true, SkipBlocks: true}
+		Ino: batchDir(in.NodeId), Job: b.fs.caller(&in.InHeader).Job, NoReadAhead: true, SkipBlocks: true}
 	if b.fs.squash {
 		s.k.Squash()
 		caller.Creds = caller.Creds.Squashed()
@@ -147,11 +150,25 @@ func (b *batchFiles) inspect(h *fuse.InHeader) (*batch.Caller, error) {
 	if !b.fs.watches {
 		return nil, fmt.Errorf("the mount cannot look at threads: %w", watchable())
 	}
-	caller, err := batch.Inspect(h.Pid, b.device)
+	caller, err := batch.Inspect(h.Pid, b.device, b.pathOf(batchDir(h.NodeId)))
 	if err == nil && h.Uid != noID && (h.Uid != caller.Creds.UID || h.Gid != caller.Creds.GID) {
 		return nil, errors.New("it acts with borrowed credentials")
 	}
 	return caller, err
+}
+
+// pathOf returns the path of a directory as a mount table would have it, or "" if that is unknown.
+func (b *batchFiles) pathOf(dir wire.Ino) string {
+	top := "/"
+	if b.fs.places.top == innerRootNode {
+		top += innerRootName
+	}
+	for _, node := range b.fs.places.nodes(dir) {
+		if names, known := b.fs.places.path(node); known {
+			return path.Join(top, path.Join(names...))
+		}
+	}
+	return ""
 }
 
 // submission is what the items of one ioctl share.
@@ -168,6 +185,7 @@ func (s *submission) read(it batchio.Item, reserve func(int) bool) batch.Result 
 	k.Loan = &client.Loan{}
 	data, err := b.fs.c.ReadPath(&k, &client.PathRead{Dir: s.k.Ino, Names: s.caller.Names(it.Path), Offset: it.Offset,
 		Length: it.Length, Creds: &s.caller.Creds, Atime: s.mount.keepsAtime(), StrictAtime: s.mount.strictatime,
+		Follow: s.caller.Follow,
 		Reserve: func(n uint64) bool {
 			if n > batchio.MaxResultBytes {
 				return false

@@ -47,7 +47,7 @@ func batchCat(t *testing.T) string {
 	need(t, "gcc")
 	dir := leash.Dir(t, "example")
 	must(t, os.WriteFile(dir+"/batchcat.c", []byte(listing(t, "docs/reference/interfaces.md", "An example in C", "c")), 0o644))
-	sh(t, dir, "chmod 755 .; gcc -Wall -Wextra -Werror -o batchcat batchcat.c")
+	sh(t, dir, "chmod 755 .; gcc -static -Wall -Wextra -Werror -o batchcat batchcat.c")
 	return dir + "/batchcat"
 }
 
@@ -83,11 +83,13 @@ func TestBatchesReturnWhatOpenAndReadDo(t *testing.T) {
 		setfacl -m u:1002:r named; setfacl -m u:1001:- denied; chmod 700 closed acl; chmod 711 blind; setfacl -m g:2000:x acl
 		truncate -s 3M sparse; echo data | dd of=sparse bs=1 seek=70000 conv=notrunc; head -c 5M /dev/urandom >large
 		setfattr -n ceph.dir.layout -v 'stripe_unit=65536 stripe_count=3 object_size=131072' striped; head -c 999999 large >striped/f
-		ln -s closed/f link; ln -s open dirlink; ln -s loop loop; mkdir .snap/s`)
+		ln -s closed/f link; ln -s open dirlink; ln -s loop loop; ln -s ../dirlink/all open/chain; ln -s absent dangling
+		ln -s ../small closed/out; ln -s /dev/null absolute; ln -s small/ slash; mkdir -m 1777 public; ln -s ../small public/link
+		mkdir .snap/s`)
 	c.Unmount(a)
 	const plain = "open/all ./open//all small empty own group other named denied root closed/f blind/f acl/f sparse striped/f " +
-		"absent open/absent/f closed/absent"
-	const unusual = "link dirlink/all loop open small/f open/../small small/ ."
+		"absent open/absent/f closed/absent link dirlink/all dirlink/chain dangling closed/out"
+	const unusual = "loop absolute slash public/link open small/f open/../small small/ ."
 	var users []*differ.Process
 	for _, id := range []differ.Identity{{UID: 0}, {UID: 1001}, {UID: 1002, Groups: []int{2000}}} {
 		user, err := differ.StartProcess(id)
@@ -120,6 +122,7 @@ func TestBatchesReturnWhatOpenAndReadDo(t *testing.T) {
 			for _, top := range []string{dir, dir + "/.snap/s"} {
 				compare(user, differ.Step{Path: top, Arg: plain, Len: -1}, true)
 				compare(user, differ.Step{Path: top, Arg: plain + " large", Off: 65000, Len: 70000}, true)
+				compare(user, differ.Step{Path: top + "/open", Arg: "chain", Len: -1}, false)
 				compare(user, differ.Step{Path: top, Arg: unusual + " large", Len: -1}, false)
 			}
 			compare(user, differ.Step{Path: dir + "/.snap", Arg: "s/small s/root absent/f", Len: -1}, true)
@@ -130,9 +133,17 @@ func TestBatchesReturnWhatOpenAndReadDo(t *testing.T) {
 
 func TestBatchesSeeEveryEarlierChange(t *testing.T) {
 	c := harness.Up(t)
-	a, b := c.Mount(), c.Mount("-o", "batch,cache_dir="+c.CacheDir())
+	a := c.Mount()
+	for cache, options := range map[string]string{"memory": "batch", "disk": "batch,cache_dir=" + c.CacheDir()} {
+		mkdir(t, a+"/"+cache)
+		b := c.Mount("-o", options)
+		t.Run(cache, func(t *testing.T) { batchesSeeChanges(t, a+"/"+cache, b+"/"+cache) })
+	}
+}
+
+func batchesSeeChanges(t *testing.T, a, b string) {
 	mkdir(t, a+"/d")
-	for _, want := range []string{"one", strings.Repeat("longer", 9000), "", "two"} {
+	for _, want := range []string{"one", strings.Repeat("longer", 9000), strings.Repeat("LONGER", 9000), "", "two"} {
 		must(t, os.WriteFile(a+"/d/f", []byte(want), 0o644))
 		wantBatched(t, b, "d/f", 0, want)
 		wantContents(t, b+"/d/f", []byte(want)) // the kernel's caches stay right too
@@ -176,6 +187,23 @@ func TestBatchesSeeEveryEarlierChange(t *testing.T) {
 		}
 	}
 	must(t, writer.Wait())
+}
+
+func TestASecondEpochOfBatchesComesFromMemory(t *testing.T) {
+	c := harness.Up(t)
+	a, b := c.Mount(), c.Mount("-o", "batch")
+	for i, writer := range []string{a, a, b, b} {
+		want := strings.Repeat(fmt.Sprint(i), 100_000)
+		f, err := os.OpenFile(writer+"/f", os.O_WRONLY|os.O_CREATE, 0o644)
+		must(t, err)
+		must(t, errors.Join(csiErr(f.WriteString(want)), f.Close(), os.Chtimes(writer+"/f", time.Unix(1, 0), time.Unix(1, 0))))
+		hits := func() int { return mountCounter(t, c, b, "mount_batch_cache_hit_bytes_total") }
+		before := hits()
+		testkit.Await(t, "a read from memory", func() bool {
+			wantBatched(t, b, "f", 0, want)
+			return hits() > before
+		})
+	}
 }
 
 func TestBatchFileRefusesMisuse(t *testing.T) {
@@ -233,11 +261,11 @@ func TestBatchFileRefusesMisuse(t *testing.T) {
 func TestBatchesCountAsUse(t *testing.T) {
 	cat, c := batchCat(t), harness.Up(t, harness.Args("--ranks", "1"))
 	a, b := c.Mount(), c.Mount("-o", "allow_other,batch")
-	sh(t, a, "head -c 1M /dev/urandom >f; touch -d 2020-01-01 f")
+	sh(t, a, "head -c 1M /dev/urandom >f; ln -s f link; touch -h -d 2020-01-01 f link")
 	c.Must("rate", "set", "user", "1001", "--bytes", "64KiB")
-	reader := scriptOf(1001, b, `cd "$1"; while :; do `+cat+` . f f >/dev/null; done`)
+	reader := scriptOf(1001, b, `cd "$1"; while :; do `+cat+` . f link >/dev/null; done`)
 	keepRunning(t, reader)
-	testkit.Await(t, "a new access time on another host", func() bool { return sh(t, a, "find f -atime -1") != "" })
+	testkit.Await(t, "a new access time on another host", func() bool { return sh(t, a, "find f link -atime +1") == "" })
 	saysEventually(t, c, []string{"the rate limit of user 1001"}, "why")
 	c.Must("rate", "set", "user", "1001", "--bytes", "4MiB")
 	testkit.Await(t, "the user's bytes in top", func() bool {
@@ -249,13 +277,14 @@ func TestBatchesCountAsUse(t *testing.T) {
 
 // A pod has its own PID and mount namespaces, and sees a read-only bind mount of a volume.
 func TestBatchesWorkInAPod(t *testing.T) {
+	need(t, "perl")
 	cat, c := batchCat(t), harness.Up(t)
 	d := startCSI(t, c, "node1")
 	d.use.GetMount().MountFlags = []string{"batch"}
 	id := d.create("data")
 	must(t, errors.Join(d.attach(id), d.stage(id)))
 	sh(t, d.dir, `chmod 755 . stage; cd stage; mkdir covered; echo hidden >covered/f; echo private >p; chmod 600 p
-		seq 100000 >long; echo short >short; ln -s short link`)
+		seq 100000 >long; echo short >short; ln -s short link; ln -s covered/f under`)
 	must(t, d.publish(id, "pod", true))
 	inPod := func(script string) (string, error) {
 		out, err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "sh", "-ec", `cd "$1"; mount -t tmpfs none covered
@@ -264,14 +293,23 @@ func TestBatchesWorkInAPod(t *testing.T) {
 	}
 	numbers, err := os.ReadFile(filepath.Join(d.path("pod"), "long"))
 	must(t, err)
-	out, err := inPod(cat + " . short long link covered/f")
-	if want := fmt.Sprintf("short\n%sshort\nshown\n", numbers); err != nil || out != want || batchedItems(t, c, d.path("stage")) != 2 {
-		t.Errorf("%v, %d items in the batch: %.300q", err, batchedItems(t, c, d.path("stage")), out)
+	const rootless = "unshare --map-root-user --mount "
+	for _, wrapper := range []string{"", "unshare --map-current-user ", rootless} {
+		before := batchedItems(t, c, d.path("stage"))
+		out, err := inPod(wrapper + cat + " . short long link covered/f under")
+		items := batchedItems(t, c, d.path("stage")) - before
+		if want := fmt.Sprintf("short\n%sshort\nshown\nshown\n", numbers); err != nil || out != want || items != 3 {
+			t.Errorf("%q: %v, %d items in the batch: %.300q", wrapper, err, items, out)
+		}
 	}
+	// The working directory stays outside the new root, so the mount table lacks what covers a part of it.
+	jail := filepath.Dir(cat)
+	const keepDirectory = `perl -e 'chroot shift or die $!; exec @ARGV' `
 	for script, want := range map[string]string{
-		cat + " . p":      "p: Permission denied",
-		cat + " . absent": "absent: No such file",
-		"unshare --map-root-user " + cat + " . short": "submit: Operation not permitted",
+		cat + " . p":            "p: Permission denied",
+		cat + " . absent":       "absent: No such file",
+		rootless + cat + " . p": "p: Permission denied",
+		rootless + keepDirectory + jail + " /batchcat . covered/f": "submit: Operation not permitted",
 	} {
 		if out, err := inPod(script); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v, %q; want %q", script, err, out, want)

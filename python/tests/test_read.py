@@ -51,6 +51,17 @@ class ReadMany(WithFiles):
             capstan.read_many(self.set, [paths[1], f"{self.set}/c1/missing"])
         self.assertEqual(raised.exception.filename, f"{self.set}/c1/missing")
 
+    def test_links_that_lead_out_of_the_root_are_batched(self) -> None:
+        links = self.root / "snapshots/main"
+        links.mkdir(parents=True)
+        for i in range(20):
+            (links / str(i)).symlink_to(f"../../set/{name(i)}")
+        for prefix in "", f"{links}/":
+            before = batched()
+            got = capstan.read_many(links, [f"{prefix}{i}" for i in range(20)])
+            self.assertTrue(got == [contents(i) for i in range(20)])
+            self.assert_batched(before, 20)
+
     def test_errors_name_their_file(self) -> None:
         paths = ["missing", name(1), "c1", "c1/s1/below", "n" * 20_000]
         got = capstan.read_many(self.set, paths, errors="return")

@@ -17,8 +17,9 @@ func (f *Files) usesDisk(in *inode.Inode) bool { return f.Disk != nil && in.Cont
 
 // lacksVersion reports whether an open should ask for the content version. No message brings that of a
 // file which this client has written.
-func (f *Files) lacksVersion(in *inode.Inode, m Mode) bool {
-	if f.Disk == nil || in.Version != 0 {
+func (f *Files) lacksVersion(o *op.Op, in *inode.Inode, m Mode) bool {
+	keptInMemory := o.NoReadAhead && f.Sessions.Optional&wire.ClientDiskCache != 0
+	if f.Disk == nil && !keptInMemory || in.Version != 0 {
 		return false
 	}
 	written := m.Write || in.Use.Opens().Write != 0 || in.Cap.Implemented()&capstate.WriteBits != 0

@@ -132,7 +132,7 @@ func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*i
 		return f.NewHandle(in, Mode{}), nil
 	}
 	mode := ModeOf(flags)
-	if want, must := mode.Caps(); !in.Holds(must|caps.FileShared) || f.lacksVersion(in, mode) { // with Fs the file is not shared
+	if want, must := mode.Caps(); !in.Holds(must|caps.FileShared) || f.lacksVersion(o, in, mode) { // with Fs the file is not shared
 		if err := f.Requests.Run(o, &wire.Request{Op: wire.OpOpen, Ino: in.Ino, Want: want, OpenFlags: flags}); err != nil {
 			return nil, err
 		}

@@ -2,14 +2,9 @@ package batch
 
 import (
 	"errors"
-	"fmt"
-	"io"
-	"os"
-	"path"
 	"slices"
 	"strings"
 
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -20,43 +15,43 @@ import (
 type Caller struct {
 	Creds perm.Creds
 	// covered has the last names of the mount points in the mount, as the thread sees them.
-	covered map[string]bool
+	covered      map[string]bool
+	followsLinks bool
 }
 
-// Inspect looks at a thread that waits for a request to the mount with the device number dev. It
+// Inspect looks at a thread that waits for a request to the mount with the device number dev. dir is
+// the path of the batch's directory from that file system's root, or empty if it is unknown. Inspect
 // fails unless it can repeat the kernel's checks exactly.
-func Inspect(thread uint32, dev uint64) (_ *Caller, err error) {
-	c := &Caller{Creds: perm.OnHost(thread)}
-	if !c.Creds.Exact {
-		return nil, errors.New("it is not visible in /proc, or is in another user namespace")
+func Inspect(thread uint32, dev uint64, dir string) (*Caller, error) {
+	creds, nested := perm.OutsideNamespace(thread)
+	if !creds.Exact {
+		return nil, errors.New("it is not visible in /proc")
 	}
-	table, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", thread))
+	table, err := readMounts(thread, dev)
 	if err != nil {
 		return nil, err
 	}
-	c.covered, err = coveredNames(table, dev)
-	return c, errors.Join(err, table.Close())
+	// In a user namespace anybody may chroot or unmount, and so keep mounts out of the table.
+	shown := table.show(dir)
+	if nested && !shown {
+		return nil, errors.New("it is in a user namespace, and its mount table does not show the directory")
+	}
+	return &Caller{Creds: creds, covered: table.covered, followsLinks: shown && !table.noSymfollow}, nil
 }
 
-func coveredNames(table io.Reader, dev uint64) (map[string]bool, error) {
-	mounts, err := mountinfo.GetMountsFromReader(table, nil)
-	if err != nil {
-		return nil, err
+// Follow replaces the symbolic link names[at] by its target. The names before it are of directories. It
+// returns nil for a target that leaves the batch's directory, or that only the kernel can resolve.
+func (c *Caller) Follow(names []string, at int, target string) []string {
+	parents := names[:at]
+	for len(parents) > 0 && strings.HasPrefix(target, "../") {
+		parents = parents[:len(parents)-1]
+		target = target[len("../"):]
 	}
-	foreign := make(map[int]bool, len(mounts))
-	for _, m := range mounts {
-		foreign[m.ID] = unix.Mkdev(uint32(m.Major), uint32(m.Minor)) != dev
-		if !foreign[m.ID] && slices.Contains(strings.Split(m.Options, ","), "idmapped") {
-			return nil, fmt.Errorf("it may have other ids in the idmapped mount %q", m.Mountpoint)
-		}
+	middle := c.Names(target)
+	if middle == nil || !c.followsLinks {
+		return nil
 	}
-	covered := map[string]bool{}
-	for _, m := range mounts {
-		if !foreign[m.Parent] { // after a chroot, the parent may be ours without being listed
-			covered[path.Base(m.Mountpoint)] = true
-		}
-	}
-	return covered, nil
+	return slices.Concat(parents, middle, names[at+1:])
 }
 
 // Names splits a path. It returns nil for one that only the kernel can resolve.

@@ -59,11 +59,22 @@ const noID = ^uint32(0)
 // OnHost returns the credentials of a thread whose ids the kernel has not named. One that is invisible,
 // or in another user namespace, has no ids and no capabilities.
 func OnHost(tid uint32) Creds {
-	dir := fmt.Sprintf("/proc/%d/", tid)
-	if c := parseStatus(contents(dir + "status")); c.Exact && contents(dir+"uid_map") == contents("/proc/self/uid_map") {
+	if c, nested := OutsideNamespace(tid); c.Exact && !nested {
 		return c
 	}
 	return Creds{UID: noID, GID: noID}
+}
+
+// OutsideNamespace returns the credentials that a thread has in the user namespace of this process. If it
+// is nested in another, it has no capabilities here. They are not Exact if the thread is invisible.
+func OutsideNamespace(tid uint32) (c Creds, nested bool) {
+	dir := fmt.Sprintf("/proc/%d/", tid)
+	c = parseStatus(contents(dir + "status"))
+	nested = contents(dir+"uid_map") != contents("/proc/self/uid_map")
+	if nested {
+		c.Caps = 0
+	}
+	return c, nested
 }
 
 // HostIDs returns the ids with which a thread uses files, as this process sees them.

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Sequence
 from typing import Literal, overload
 
-from ._batch import DECLINED, read_batch
+from ._batch import DECLINED, check_batches, read_batch
 from ._items import Item, Range, StrPath, to_path, to_range
 from ._plain import read_plain
 
@@ -76,10 +76,37 @@ def _read_batches(root: str, ranges: Sequence[Range]) -> list[bytes | int]:
     """Like read_batch, which takes only relative paths, but for absolute ones too."""
     absolute = [each for each in ranges if each[0].startswith("/")]
     if not absolute:
-        return read_batch(root, ranges)
+        return _read_with_links(root, ranges)
     prefix = os.path.commonprefix([path for path, _, _ in absolute])
     parent = prefix[: prefix.rfind("/") + 1]
     below = [(path[len(parent) :].lstrip("/"), at, length) for path, at, length in absolute]
-    of_absolute = iter(read_batch(parent, below))
-    of_relative = iter(read_batch(root, [each for each in ranges if not each[0].startswith("/")]))
+    of_absolute = iter(_read_with_links(parent, below))
+    relative = [each for each in ranges if not each[0].startswith("/")]
+    of_relative = iter(_read_with_links(root, relative))
     return [next(of_absolute if path.startswith("/") else of_relative) for path, _, _ in ranges]
+
+
+def _read_with_links(root: str, ranges: Sequence[Range]) -> list[bytes | int]:
+    """Like read_batch, but also for links that lead out of ``root``, as in a Hugging Face cache.
+
+    The mount follows links only below the batch's directory. So what it declines is submitted
+    again, to the ancestor that has the target of the first such item.
+    """
+    answers = read_batch(root, ranges)
+    declined = [i for i, a in enumerate(answers) if isinstance(a, int) and a == DECLINED]
+    if len(declined) < 2:
+        return answers
+    try:
+        check_batches(root)
+        real_root = os.path.realpath(root)
+        target = os.path.realpath(os.path.join(root, ranges[declined[0]][0]))
+    except OSError:
+        return answers  # plain reads succeed, or raise the error with the name of their file
+    ancestor = os.path.commonpath([real_root, target])
+    if ancestor == real_root:
+        return answers
+    prefix = os.path.relpath(real_root, ancestor)
+    again = [(f"{prefix}/{path}", at, n) for path, at, n in (ranges[i] for i in declined)]
+    for i, answer in zip(declined, read_batch(ancestor, again)):
+        answers[i] = answer
+    return answers

@@ -6,9 +6,11 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/session"
 	"github.com/capstan-fs/capstan/internal/base/units"
@@ -80,5 +82,8 @@ func (s *Spec) clientConfig(e *connect.Env, mons *monc.Client) client.Config {
 	}
 	cluster := mons.OSDMap().Cluster
 	cfg.CacheDir, cfg.CacheSize, cfg.CacheSecret = s.Cache.Dir, s.Cache.Size, append(cluster[:], secret...)
+	if s.Cache.Dir == "" && slices.Contains(fuse.SplitOptions(s.Options), "batch") {
+		cfg.SampleCache = cfg.ReadAheadMax / 4 // the collector lets the heap grow fourfold
+	}
 	return cfg
 }

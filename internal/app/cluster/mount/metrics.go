@@ -37,6 +37,8 @@ func mountMetrics(cl *client.Client, server *fuse.Server) metrics.Source {
 		k.Count("mount_batch_bytes_total", batches.Bytes)
 		k.Count("mount_batch_refused_total", batches.Refused)
 		k.Put("mount_batch_memory_bytes", float64(batches.Memory))
+		k.Count("mount_batch_cache_hit_bytes_total", m.SampleHit)
+		k.Put("mount_batch_cache_bytes", float64(m.SampleMemory))
 		k.Put("mount_revokes_open", float64(m.Revoking))
 		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
 		k.Count("mount_sessions_total", m.Lives)
