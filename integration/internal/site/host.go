@@ -121,10 +121,14 @@ type Client struct {
 // Mountpoint is an absolute path, which is valid on every host.
 func (c *Client) Mountpoint() string { return filepath.Join(c.Dir, "mnt") }
 
-// Mount starts the mount process, and waits for the mount.
+// Mount starts the mount process, and waits for the mount. With _netdev, that outlasts an election.
 func (c *Client) Mount() {
-	c.Must(c.program + " mount --foreground $PWD/mnt " + c.flags + " &")
-	AwaitSuccess(c.t, c.Node, "grep -q \" $PWD/mnt \" /proc/self/mounts")
+	pid := c.Must(c.program + " mount --foreground $PWD/mnt -o _netdev " + c.flags + " &")
+	const mounted = `grep -q " $PWD/mnt " /proc/self/mounts`
+	AwaitSuccess(c.t, c.Node, mounted+" || ! kill -0 "+pid)
+	if err := Shell(c.Node, mounted); err != nil {
+		c.t.Fatalf("the mount process of %s has ended: %v", c.Name, err)
+	}
 }
 
 // Unmount waits until the mount is no longer busy, and until its processes have ended.
