@@ -1,6 +1,7 @@
 package fuse_test
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"testing"
@@ -15,9 +16,8 @@ import (
 // under the hosts that create files there.
 func TestN7AStatDoesNotStatItsDirectory(t *testing.T) {
 	m := mount(t)
-	if _, err := os.ReadFile("/proc/self/stack"); err != nil {
-		t.Skip("needs to see kernel stacks: ", err)
-	}
+	stack, err := os.ReadFile("/proc/self/stack")
+	showsStacks := err == nil && bytes.Contains(stack, []byte("+0x"))
 	d := uncovered(t, m)
 	asksRank := func(path string) bool {
 		ino(t, m.path("d"))
@@ -51,7 +51,7 @@ func TestN7AStatDoesNotStatItsDirectory(t *testing.T) {
 			t.Fatal("a stat of the directory is answered like the check of its permissions")
 		}
 	}
-	if asked == tries {
-		t.Error("each stat of a name asks the rank about its directory")
+	if spared := asked < tries; spared != showsStacks {
+		t.Errorf("%d of %d stats ask the rank about the directory; /proc shows stacks: %v", asked, tries, showsStacks)
 	}
 }
