@@ -39,23 +39,30 @@ func TestAKilledMountLetsGo(t *testing.T) {
 		to, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/5", writer.Process.Pid))
 		return to == filepath.Join(a, "f")
 	})
-	if out, err := sh("dd if=" + a + "/f of=/dev/null bs=4k count=1"); err != nil {
+	if out, err := sh("dd if=" + a + "/f of=/dev/null bs=4k count=1 && sync " + a + "/f"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	osds := func(sig syscall.Signal) {
-		for _, p := range procs {
-			if p.Role == "osd" {
-				syscall.Kill(p.PID, sig)
-			}
+	defer signalOSDs(t, c, syscall.SIGCONT)
+	for _, p := range procs {
+		if p.Role == "osd" {
+			sigstop(t, p.PID)
 		}
 	}
-	osds(syscall.SIGSTOP)
-	defer osds(syscall.SIGCONT)
+	var said strings.Builder
+	reader := exec.Command("dd", "if="+a+"/f", "of=/dev/null", "bs=4k", "count=1", "skip=16000")
+	reader.Stderr = &said
+	must(t, reader.Start())
 	read := make(chan error, 1)
 	go func() {
-		out, err := harness.Ask(testkit.TimeLeft(t), "dd", "if="+a+"/f", "of=/dev/null", "bs=4k", "count=1", "skip=16000")
-		read <- fmt.Errorf("%w %s", err, out)
+		err := reader.Wait()
+		read <- fmt.Errorf("%w %s", err, &said)
 	}()
+	testkit.Await(t, "a reader that waits for its locked page", func() bool {
+		call, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", reader.Process.Pid))
+		must(t, err)
+		readsInput := strings.HasPrefix(string(call), fmt.Sprint(syscall.SYS_READ, " 0x0 "))
+		return readsInput && hasState(reader.Process.Pid, "D")
+	})
 	// Another host opens it for writing: the page must go.
 	limit := testkit.TimeLeft(t)
 	go func() { _, _ = harness.Ask(limit, "sh", "-c", "exec 5<>"+b+"/f") }() // it may fail when the test ends
@@ -76,7 +83,7 @@ func TestAKilledMountLetsGo(t *testing.T) {
 	if out, err := harness.Ask(testkit.TimeLeft(t), "ls", a); err == nil || !strings.Contains(out, enotconn) {
 		t.Errorf("ls: %v %s, want ENOTCONN", err, out)
 	}
-	osds(syscall.SIGCONT)
+	signalOSDs(t, c, syscall.SIGCONT)
 	testkit.Await(t, "the end of the process", func() bool { return syscall.Kill(pid, 0) != nil || !hasState(pid, "SRD") })
 
 	writer.Process.Kill()
