@@ -133,21 +133,27 @@ func (c *cluster) ownRoot(ctx context.Context) error {
 	return errors.Join(err, s.Close(ctx))
 }
 
-// secure creates the CA, the administrator's key and one key for all daemons.
-func (c *cluster) secure() error {
-	env := c.daemons.Env
-	seed, err := auth.NewSeed(env.Conf.Cluster)
+// createKeys saves a new CA in dir, with the administrator's key and one key for all daemons. It puts
+// the daemons' key into settings.
+func createKeys(dir string, settings *conf.Config) (adminKey string, err error) {
+	seed, err := auth.NewSeed(settings.Cluster)
 	if err != nil {
-		return err
+		return "", err
 	}
-	seed.Lifetime = env.Conf.AuthCertLifetime
-	if env.Conf.AuthKey, err = seed.AddKey(wire.Identity{Name: "admin", Role: wire.RoleAdmin}); err != nil {
-		return err
+	seed.Lifetime = settings.AuthCertLifetime
+	if adminKey, err = seed.AddKey(wire.Identity{Name: "admin", Role: wire.RoleAdmin}); err != nil {
+		return "", err
 	}
-	if env.Conf.AuthDaemonKey, err = seed.AddKey(wire.Identity{Name: "server.test", Role: wire.RoleDaemon}); err != nil {
-		return err
+	if settings.AuthDaemonKey, err = seed.AddKey(wire.Identity{Name: "server.test", Role: wire.RoleDaemon}); err != nil {
+		return "", err
 	}
-	if err := seed.Save(c.daemons.Dir); err != nil {
+	return adminKey, seed.Save(dir)
+}
+
+// secure gives the daemons and the administrator keys, and networks that use them.
+func (c *cluster) secure() (err error) {
+	env := c.daemons.Env
+	if env.Conf.AuthKey, err = createKeys(c.daemons.Dir, env.Conf); err != nil {
 		return err
 	}
 	c.network = env.Net

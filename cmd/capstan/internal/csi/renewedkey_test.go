@@ -1,17 +1,13 @@
 package csi
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
-	"github.com/rs/zerolog"
-
-	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
-	monserver "github.com/capstan-fs/capstan/mon/server"
+	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -22,20 +18,8 @@ func TestRenewedKeyOutlastsItsStaging(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ctx, dir, server := t.Context(), t.TempDir(), conf.Default()
-	server.Cluster = wire.UUID{1}
-	seed, err := auth.NewSeed(server.Cluster)
-	check(err)
-	server.AuthDaemonKey, err = seed.AddKey(wire.Identity{Name: "server", Role: wire.RoleDaemon})
-	check(errors.Join(err, seed.Save(dir)))
-	env, err := connect.DaemonEnv(server, zerolog.Nop())
-	check(err)
-	monitor, err := monserver.Start(ctx, monserver.Config{Net: env.Net, Dir: filepath.Join(dir, "mon"), Name: "a",
-		Addr: "127.0.0.1:0", Cluster: server.Cluster, KeySeed: filepath.Join(dir, auth.SeedFile), Log: zerolog.Nop()})
-	check(err)
-	defer func() { check(monitor.Close()) }()
-	check(monitor.WaitLeader(ctx))
-	server.MonAddrs = []string{monitor.Addr()}
+	ctx, dir := t.Context(), t.TempDir()
+	env := clustertest.PrivateMonitor(t).Env
 	admin, id := auth.Admin(env.MonCommand), wire.Identity{Name: "volume", Role: wire.RoleClient}
 	attached, err := admin.Shared(ctx, id)
 	check(err)

@@ -1,18 +1,12 @@
 package serverpod
 
 import (
-	"errors"
-	"path/filepath"
 	"testing"
 
-	"github.com/rs/zerolog"
-
-	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/testkit"
-	monserver "github.com/capstan-fs/capstan/mon/server"
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 )
 
 func TestSecretKeepsAValidAdminKey(t *testing.T) {
@@ -22,24 +16,12 @@ func TestSecretKeepsAValidAdminKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ctx, dir, local, shared := t.Context(), t.TempDir(), conf.Default(), conf.Default()
-	local.Cluster, shared.Cluster = wire.UUID{1}, wire.UUID{1}
-	seed, err := auth.NewSeed(local.Cluster)
-	check(err)
-	shared.AuthKey, err = seed.AddKey(wire.Identity{Name: "admin", Role: wire.RoleAdmin})
-	check(err)
-	local.AuthDaemonKey, err = seed.AddKey(wire.Identity{Name: "server", Role: wire.RoleDaemon})
-	local.Path = filepath.Join(dir, "capstan.conf")
-	check(errors.Join(err, seed.Save(dir), local.Save(local.Path)))
-	env, err := connect.DaemonEnv(local, zerolog.Nop())
-	check(err)
-	monitor, err := monserver.Start(ctx, monserver.Config{Net: env.Net, Dir: filepath.Join(dir, "mon"), Name: "a",
-		Addr: "127.0.0.1:0", Cluster: local.Cluster, KeySeed: filepath.Join(dir, auth.SeedFile), Log: zerolog.Nop()})
-	check(err)
-	defer func() { check(monitor.Close()) }()
-	check(monitor.WaitLeader(ctx))
-	local.MonAddrs = []string{monitor.Addr()}
-	admin := auth.Admin(env.MonCommand)
+	ctx := t.Context()
+	monitor := clustertest.PrivateMonitor(t)
+	local, shared := monitor.Env.Conf, conf.Default()
+	shared.Cluster = local.Cluster
+	shared.AuthKey = monitor.AdminKey
+	admin := auth.Admin(monitor.Env.MonCommand)
 
 	maintain := func(wantStores int, wantKey string) {
 		t.Helper()
