@@ -21,7 +21,7 @@ func setPin(dir, rank string) error { return unix.Setxattr(dir, "ceph.dir.pin", 
 func TestAPinnedDirectory(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2"))
 	a, b := c.Mount(), c.Mount()
 	held := awaitHolders(t, c, 2, 2)
 	pin := func(dir, rank string, want error) {

@@ -21,7 +21,7 @@ import (
 func TestAFullDirectoryIsHandedOver(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2"))
 	a, b := c.Mount(), c.Mount()
 	held := awaitHolders(t, c, 2, 2)
 	d := filepath.Join(a, "d")

@@ -56,7 +56,7 @@ func awaitHolders(t *testing.T, c *harness.Cluster, n, standbys int) (held map[i
 func TestRanksComeAndGo(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "1", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "1"))
 	m := c.Mount()
 	held := awaitHolders(t, c, 2, 1)
 	n := 0

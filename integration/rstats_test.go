@@ -84,7 +84,7 @@ func TestRecursiveStatistics(t *testing.T) {
 func TestSumsOverRanksAreExact(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--ranks", "2"))
 	a, b := c.Mount(), c.Mount()
 	awaitHolders(t, c, 2, 0)
 	dirs := []string{"tree", "tree/b", "tree/b/c", "tree/b/c/d"}

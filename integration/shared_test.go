@@ -22,7 +22,7 @@ const shared = "ceph.dir.pin.shared"
 func TestRanksShareADirectory(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "3", "--standbys", "2", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--ranks", "3", "--standbys", "2"))
 	mounts := []string{c.Mount(), c.Mount()}
 	held := awaitHolders(t, c, 3, 2)
 	must(t, os.Mkdir(filepath.Join(mounts[0], "s"), 0o755))

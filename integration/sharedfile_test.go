@@ -170,7 +170,7 @@ func TestSharedFileLazyIO(t *testing.T) {
 }
 
 func TestSharedFileRegions(t *testing.T) {
-	h := newTwoHosts(t, harness.Args("--ranks", "2", "--standbys", "1", "--beacon-interval", "500ms"))
+	h := newTwoHosts(t, harness.Args("--ranks", "2", "--standbys", "1"))
 	const tail = regionStart + regionWritten
 	holders := awaitHolders(t, h.Cluster, 2, 1)
 	for _, step := range []struct {

@@ -45,7 +45,7 @@ func awaitRanks(t *testing.T, c *harness.Cluster, holder string, standbys ...str
 func TestStandbyTakesOver(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--standbys", "1", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--standbys", "1"))
 	a, b := c.Mount(), c.Mount()
 	first, second := "mds.a", "mds.b" // they race for the rank
 	if h, _, _ := ranks(c); h == second {

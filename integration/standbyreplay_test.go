@@ -37,7 +37,7 @@ func TestStandbyReplay(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
 	const files = 3000
-	c := harness.Up(t, harness.Args("--standbys", "1", "--beacon-interval", "500ms", "--mds-recovery-budget", "2s"))
+	c := harness.Up(t, harness.Args("--standbys", "1", "--mds-recovery-budget", "2s"))
 	a, b := c.Mount(), c.Mount()
 	var open []*os.File
 	for i := range files {
