@@ -36,6 +36,8 @@ func TestAPoolIsRemoved(t *testing.T) {
 		}
 	}
 	testkit.Await(t, "the OSDs say what they hold", func() bool { return dfOf(t, c).least() > objects*size })
+	// The used bytes include overhead, so they may suffice in a report that lacks the last objects.
+	saysEventually(t, c, []string{fmt.Sprint(objects, " objects")}, "pool", "rm", "scratch")
 	c.Kill("osd.1")
 	c.Must("osd", "down", "1")
 	if out := c.Must("pool", "rm", "scratch", "--yes"); !strings.Contains(out, fmt.Sprint(objects, " objects")) {

@@ -324,7 +324,11 @@ func TestDatabasesRecoverFromClonesTakenUnderLoad(t *testing.T) {
 	p.fill(2000)
 	sh(t, live, `for mode in wal delete; do sqlite3 $mode "pragma journal_mode=$mode; create table a (x); create table b (x)"; done`)
 	stopSQLite := keepRunning(t, scriptOf(0, live, `for mode in wal delete; do
-		yes 'begin; insert into a values (randomblob(900)); insert into b values (1); commit;' | sqlite3 "$1/$mode" & done; wait`))
+		yes 'begin; insert into a values (randomblob(900)); insert into b values (1); commit;' |
+		sed "1a .shell touch $1/$mode.committed" | sqlite3 "$1/$mode" & done; wait`))
+	for _, mode := range []string{"wal", "delete"} {
+		testkit.Await(t, "SQLite's first commit in mode "+mode, func() error { return unix.Access(live+"/"+mode+".committed", unix.F_OK) })
+	}
 	ended, committed := make(chan int), 0
 	go func() { ended <- p.bench(2*time.Minute, true) }()
 	testkit.Await(t, "transactions run", func() bool {

@@ -77,9 +77,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	awaitRanks(t, c, second, first)
 
 	p := c.Proc(second)
-	if err := syscall.Kill(p.PID, syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	sigstop(t, p.PID)
 	put() // waits for first
 	if err := syscall.Kill(p.PID, syscall.SIGCONT); err != nil {
 		t.Fatal(err)

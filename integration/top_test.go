@@ -204,12 +204,12 @@ func TestTopInATerminal(t *testing.T) {
 	// What a shell does at Ctrl-Z and fg.
 	must(t, errors.Join(cmd.Process.Signal(unix.SIGSTOP), unix.IoctlSetTermios(int(tty.Fd()), unix.TCSETS, shellMode),
 		cmd.Process.Signal(unix.SIGCONT)))
-	for range 3 {
-		await("sorted by load")
-	}
-	if mode, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS); err != nil || mode.Lflag&unix.ICANON != 0 {
-		t.Fatalf("keys wait for Enter after fg: %v", err)
-	}
+	testkit.Await(t, "keys need no Enter after fg", func() bool {
+		await("sorted by load") // the terminal may hold any number of earlier frames
+		mode, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
+		must(t, err)
+		return mode.Lflag&unix.ICANON == 0
+	})
 	_, err = io.WriteString(master, "b")
 	must(t, err)
 	await("sorted by bytes")

@@ -18,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
@@ -104,9 +105,7 @@ func TestWhyNamesTheOwner(t *testing.T) {
 		t.Fatalf("no session of %s with a pid: %+v", a, sessions)
 	}
 	holder(t, filepath.Join(a, "f"))
-	if err := syscall.Kill(stopped, syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	sigstop(t, stopped)
 	t.Cleanup(func() { syscall.Kill(stopped, syscall.SIGCONT) }) // before holder's and blocked's
 	pid := blocked(t, "stat", filepath.Join(b, "f"))
 	out := whyUntil(t, c, pid, "mount "+b, "ifile", a, fmt.Sprintf("(pid %d)", stopped), "is stopped", "evicted in")
@@ -216,7 +215,15 @@ func TestWhyNamesTheMissingMonitors(t *testing.T) {
 	c := harness.Up(t, harness.Args("--mons", "3"))
 	m := c.Mount()
 	c.Kill("mon.b", "mon.c")
-	time.Sleep(4 * time.Second) // longer than three beacons: the rank's lease
+	testkit.Await(t, "the end of the rank's lease", func() bool {
+		out, err := admin.Call(t.Context(), filepath.Join(c.Dir, "mds.a", admin.SocketName), "rank", nil)
+		must(t, err)
+		var rank struct {
+			LeaseMs int64 `json:"lease_ms"`
+		}
+		must(t, json.Unmarshal(out, &rank))
+		return rank.LeaseMs <= 0
+	})
 	pid := blocked(t, "mkdir", filepath.Join(m, "d"))
 	whyUntil(t, c, pid, "mount "+m, "mds.a", "may not answer", "the monitors", "mon.b", "mon.c", "does not run")
 	c.Start()
