@@ -90,11 +90,9 @@ func TestThreeMonitors(t *testing.T) {
 	lost := waitLeader(t, c, all...)
 	c.Kill(lost)
 	grow("with the leader killed")
+	saysEventually(t, c, []string{"2 of 3 in the quorum"}, "status") // new files do not show that the election is over
 	if out, err := c.Run("health"); err == nil || !strings.Contains(out, "MON_DOWN") || !strings.Contains(out, lost+" at") {
 		t.Errorf("health with %s killed: %v\n%s", lost, err, out)
-	}
-	if out := c.Must("status"); !strings.Contains(out, "2 of 3 in the quorum") {
-		t.Errorf("status with %s killed:\n%s", lost, out)
 	}
 	if err := os.RemoveAll(filepath.Join(c.Dir, lost)); err != nil {
 		t.Fatal(err)

@@ -57,11 +57,12 @@ func TestOperatorSees(t *testing.T) {
 	}
 	ino := fmt.Sprintf("%#x", st.Ino)
 	path := f.Name()
+	saysEventually(t, c, []string{"health   ok"}, "status")
 	for _, v := range []struct {
 		words []string
 		args  []string
 	}{
-		{[]string{"health   ok", "osd.2", "active", "here     mounted at " + m}, []string{"status"}},
+		{[]string{"osd.2", "active", "here     mounted at " + m}, []string{"status"}},
 		{[]string{m, "open"}, []string{"sessions"}},
 		{[]string{ino, "d/f", m}, []string{"caps", path}},
 		{[]string{ino}, []string{"caps", ino}},
@@ -112,7 +113,7 @@ func TestOperatorSees(t *testing.T) {
 		}
 	}
 	c.AwaitClean()
-	says(t, c, []string{"health   ok"}, "status")
+	saysEventually(t, c, []string{"health   ok"}, "status")
 }
 
 // sync is exact: what was written through the mount survives all of it being killed.

@@ -154,9 +154,12 @@ func TestRanksComeAndGo(t *testing.T) {
 			t.Errorf("%s has %q, %v", name, text, err)
 		}
 	}
-	if out, err := c.Run("health"); err != nil && !strings.Contains(out, "SLOW_OPS") {
-		t.Errorf("health after fewer ranks: %v\n%s", err, out)
-	}
+	testkit.Await(t, "health after fewer ranks", func() error {
+		if out, err := c.Run("health"); err != nil && !strings.Contains(out, "SLOW_OPS") {
+			return fmt.Errorf("%w\n%s", err, out)
+		}
+		return nil
+	})
 	c.Must("fs", "set", "ranks", "2") // what rank 1 wrote in its first life is read
 	awaitHolders(t, c, 2, 1)
 	put()

@@ -150,7 +150,7 @@ func TestReleasedClusterGetsANewCA(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(old, "f"), data, 0o644))
 	c.Unmount(old)
 
-	c.Kill(regexp.MustCompile(`(mon\.\w) \(leads\)`).FindStringSubmatch(c.Must("status"))[1])
+	c.Kill(waitLeader(t, c, "mon.a", "mon.b", "mon.c"))
 	authRefused(t, c, "does not answer", "auth", "replace-ca", "--wait", "0s")
 	c.Start()
 	t.Log(c.Must("auth", "replace-ca"))
