@@ -15,6 +15,15 @@ import (
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
+// awaitLastThread waits until a process has ended and has released its locks and ports.
+func awaitLastThread(t *testing.T, pid int) {
+	t.Helper()
+	testkit.Await(t, fmt.Sprint("the end of process ", pid), func() bool {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		return err != nil || strings.Contains(string(status), "State:\tZ") && strings.Contains(string(status), "Threads:\t1\n")
+	})
+}
+
 func TestHealthSaysWhyAnOSDEnded(t *testing.T) {
 	c := harness.Up(t, harness.Secure(), harness.Args("--osd-size", "64MiB"))
 	mnt := c.Mount()
@@ -48,10 +57,12 @@ func TestHealthSaysWhyAnOSDEnded(t *testing.T) {
 	} {
 		c.Start()
 		c.AwaitClean()
-		if err := x.end(c.Proc("osd.1").PID); err != nil {
+		pid := c.Proc("osd.1").PID
+		if err := x.end(pid); err != nil {
 			t.Fatal(err)
 		}
 		says(append(x.reason, "osd.1 is down ("+dir+" on ")...)
+		awaitLastThread(t, pid) // an OSD gives its reason before it closes its store
 	}
 	manifest := filepath.Join(dir, "store", "store.json")
 	if err := os.Rename(manifest, manifest+".away"); err != nil {

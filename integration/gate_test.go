@@ -37,6 +37,7 @@ func TestNewChangesWaitForTheLastMonitor(t *testing.T) {
 	saysEventually(t, c, []string{"mon.c", "0.1.0", "osd.0", "0.1.0", old, "needs upgrade"}, "versions", remote)
 
 	must(t, syscall.Kill(pid, syscall.SIGKILL))
+	awaitLastThread(t, pid)
 	c.Start()
 	saysEventually(t, c, []string{"3 of 3"}, "status")
 	testkit.Await(t, "the removal of mon.b", func() bool {
