@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // rot flips a bit in every place where the OSD's block file holds pattern, and says how many.
@@ -46,8 +47,8 @@ func rot(t *testing.T, c *harness.Cluster, osd string, pattern []byte) (n int) {
 }
 
 type scrubbed struct {
-	PG                                   string
-	Objects, Bad, Differ, Mended, Unsure uint64
+	PG                                            string
+	Objects, Skipped, Bad, Differ, Mended, Unsure uint64
 }
 
 func deepScrub(t *testing.T, c *harness.Cluster) (sum scrubbed) {
@@ -59,6 +60,7 @@ func deepScrub(t *testing.T, c *harness.Cluster) (sum scrubbed) {
 	}
 	for _, r := range rows {
 		sum.Objects += r.Objects
+		sum.Skipped += r.Skipped
 		sum.Bad += r.Bad
 		sum.Differ += r.Differ
 		sum.Mended += r.Mended
@@ -104,9 +106,13 @@ func TestBitRotIsHealed(t *testing.T) {
 	if out, _ := c.Run("health"); !strings.Contains(out, "osd.0 (") || strings.Count(out, "OSD_BAD_BLOCKS") != 1 {
 		t.Errorf("health does not name osd.0 alone:\n%s", out)
 	}
-	if second := deepScrub(t, c); second.Bad != 0 || second.Objects < first.Objects {
-		t.Fatalf("after %+v a second look finds %+v", first, second)
-	}
+	testkit.Await(t, "a scrub that leaves nothing out", func() bool { // the rank may be writing its journal
+		second := deepScrub(t, c)
+		if second.Bad != 0 || second.Objects+second.Skipped < first.Objects {
+			t.Fatalf("after %+v a second look finds %+v", first, second)
+		}
+		return second.Skipped == 0
+	})
 	got, err = os.ReadFile(filepath.Join(mnt, "scrubbed"))
 	if err != nil || !bytes.Equal(got, data) {
 		t.Fatalf("%d bytes, %v", len(got), err)

@@ -42,7 +42,13 @@ func TestEventsTellWhatHappened(t *testing.T) {
 	holder := regexp.MustCompile(`mds\.\w+`).FindString(c.Must("fs", "status"))
 	c.Kill(holder)
 	saysEventually(t, c, []string{" " + holder + ": "}, "events", "--kind", "mds")
-	leader := regexp.MustCompile(`(mon\.\w+) \(leads\)`).FindStringSubmatch(c.Must("status"))[1]
+	var leader string
+	testkit.Await(t, "status names the leader", func() bool { // it gives each monitor only a second
+		if m := regexp.MustCompile(`(mon\.\w+) \(leads\)`).FindStringSubmatch(c.Must("status")); m != nil {
+			leader = m[1]
+		}
+		return leader != ""
+	})
 	c.Kill(leader)
 	logged(leader+"            down: ", "elected as the leader")
 	checkMinuteWarnings(t, c, "MON_DOWN", "OSD_DOWN")

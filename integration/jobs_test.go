@@ -79,9 +79,13 @@ func TestLoadAndLocksHaveTheNamesOfJobs(t *testing.T) {
 		return rows["slurm:41"].ByOp["mkdir"] > 0 && rows["slurm:41"].Write == 0 && rows["slurm:42"].Write > 0 &&
 			rows[""].Waiting > 0 && rows["slurm:44"].Waiting > 0
 	})
-	if out := says(t, c, []string{"JOB", "slurm:42"}, "top", "--by", "job", "--job", "42"); strings.Contains(out, "slurm:41") {
-		t.Errorf("--job 42 shows another:\n%s", out)
-	}
+	testkit.Await(t, "a report in which job 42 has run", func() bool {
+		out := c.Must("top", "--by", "job", "--job", "42")
+		if strings.Contains(out, "slurm:41") {
+			t.Fatalf("--job 42 shows another:\n%s", out)
+		}
+		return strings.Contains(out, "JOB") && strings.Contains(out, "slurm:42")
+	})
 
 	exporter := exec.Command(harness.Binary(t), "top", "--conf", c.Conf(), "--metrics", "127.0.0.1:0", "--interval", "1s")
 	said, err := exporter.StderrPipe()

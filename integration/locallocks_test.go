@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // What FUSE does not carry is not kept in silence: flock on a directory, and a lease, show as
@@ -54,12 +55,11 @@ func TestLocalLocksAreSeen(t *testing.T) {
 	if err := unix.Flock(int(d.Fd()), unix.LOCK_EX); err != nil {
 		t.Fatalf("flock on a directory: %v", err)
 	}
-	if k := kinds(); k["FLOCK"] != 1 {
-		t.Fatalf("flock on a directory is not seen: %v", k)
-	}
+	// /proc/locks is read in pieces, so a line can be missed or repeated while other programs lock files.
+	testkit.Await(t, "one flock on a directory is seen", func() bool { return kinds()["FLOCK"] == 1 })
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
 		t.Logf("this kernel refuses leases on a FUSE mount: %v", err)
-	} else if k := kinds(); k["LEASE"] != 1 {
-		t.Fatalf("a lease is not seen: %v", k)
+	} else {
+		testkit.Await(t, "one lease is seen", func() bool { return kinds()["LEASE"] == 1 })
 	}
 }
