@@ -50,6 +50,8 @@ func TestKilledMountIsFencedAndReleasedAtOnce(t *testing.T) {
 func TestSuccessorListsWhatDiedWithTheMountProcess(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	s := survivor{c, c.Mount("-o", "restart", "--dirty-expire", "1m"), c.Mount()}
+	// The first write is not buffered if the OSD is slow to grant space.
+	must(t, writeSynced(s.mnt+"/first", make([]byte, 100_000)))
 	name := filepath.Join(s.mnt, "a/b/closed")
 	must(t, errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, make([]byte, 100_000), 0o644)))
 	s.crash(t)

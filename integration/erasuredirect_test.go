@@ -43,8 +43,11 @@ func TestErasureCodedStreamsBypassReplicasAndPrimaries(t *testing.T) {
 	c.Must("pool", "set", "data", "ec", "2+2")
 	mnt, files := c.Mount("--dirty-expire=1m"), map[string][]byte{"big": noise(1, size)}
 	testkit.Await(t, "all objects of a stream are encoded directly", func() bool { // on a busy host, holders can be late
-		before := countDirect(t, c, 4)
+		before, unbuffered := countDirect(t, c, 4), statsOf(t, c, mnt).Through
 		streamTo(t, mnt+"/big", files["big"])
+		if statsOf(t, c, mnt).Through != unbuffered { // an OSD was slow to grant space
+			return false
+		}
 		after := countDirect(t, c, 4)
 		if after.DirectWrites+after.DirectFallbacks-before.DirectWrites-before.DirectFallbacks != objects {
 			t.Fatalf("the mount has not written %d whole objects: %+v, then %+v", objects, before, after)
