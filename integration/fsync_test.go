@@ -14,7 +14,8 @@ import (
 
 // The rank never hears of these appends, and then it dies with the mount and the OSDs.
 func TestFsyncedAppendsNeedNoRank(t *testing.T) {
-	c := harness.Up(t, harness.Args("--session-validity", "6s", "--revoke-deadline", "2s"))
+	// The appends must end within the validity, which the stopped rank does not renew.
+	c := harness.Up(t, harness.Args("--session-validity", "20s", "--revoke-deadline", "2s"))
 	a := c.Mount()
 	f, err := os.OpenFile(filepath.Join(a, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	must(t, err)

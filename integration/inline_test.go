@@ -65,7 +65,7 @@ func wantContents(t *testing.T, path string, want []byte) {
 
 func TestInlineFilesNeedNoObjectsAndSurviveACrash(t *testing.T) {
 	c := harness.Up(t)
-	a := c.Mount()
+	a := c.Mount("--dirty-expire", "1m") // write-back before the fsync would create an object
 	awaitInline(t, c, a)
 	const files = 300
 	before := mountCounter(t, c, a, "objecter_ops_total")

@@ -143,8 +143,8 @@ func TestLockcertOverSSHIsCutShort(t *testing.T) {
 		t.Errorf("after Ctrl-C:\n%s\n%s", s.login.Log(), s.file("r.xml"))
 	}
 
-	// The first host goes silent while its workers hold and await a lock.
-	s.login.Must(lockcertOverSSH(s.t, "--only flock/failover --host-timeout 3s --disturb 'touch held; until [ -e cut ]; do sleep 0.05; done'"+targets) + " &")
+	// The first host goes silent while its workers hold and await a lock. The timeout also limits each login.
+	s.login.Must(lockcertOverSSH(s.t, "--only flock/failover --host-timeout 10s --disturb 'touch held; until [ -e cut ]; do sleep 0.05; done'"+targets) + " &")
 	testkit.Await(t, "the lock is held", func() bool { return slices.Contains(strings.Fields(s.login.Must("ls")), "held") })
 	s.nodes[0].Unplug()
 	s.login.Must("touch cut")
