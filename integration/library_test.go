@@ -59,6 +59,7 @@ func TestLibraryBesideMount(t *testing.T) {
 				other.Link(dir+"/f", dir+"/g"), other.Symlink("f", dir+"/l"), other.Chmod(dir+"/l", 0o600)))
 			expectError(t, "a failed walk", other.Mkdir(dir+"/l/x", 0), syscall.ENOTDIR)
 		}
+		must(t, other.Sync(t.Context())) // the rank counts only the files that it has heard of
 		before := totalCaps(t, c)
 		must(t, other.RemoveAll("refs"))
 		testkit.Await(t, "the caps of removed files are released", func() bool { return totalCaps(t, c) <= before-150 })
