@@ -22,7 +22,7 @@ import (
 func TestABusyDirectoryMovesByItself(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2", "--beacon-interval", "500ms", "--mds-balance-interval", "1s", "--mds-balance-min-load", "1"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2", "--mds-balance-interval", "1s", "--mds-balance-min-load", "1"))
 	mounts := []string{c.Mount(), c.Mount()}
 	held := awaitHolders(t, c, 2, 2)
 	var stop atomic.Bool
@@ -103,7 +103,7 @@ func TestABusyDirectoryMovesByItself(t *testing.T) {
 func TestABusyDirectoryIsSharedByItself(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "1", "--beacon-interval", "500ms", "--mds-balance-names", "2", "--mds-balance-interval", "1s", "--mds-balance-min-load", "1"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "1", "--mds-balance-names", "2", "--mds-balance-interval", "1s", "--mds-balance-min-load", "1"))
 	mounts := []string{c.Mount(), c.Mount()}
 	held := awaitHolders(t, c, 2, 1)
 	must(t, os.Mkdir(filepath.Join(mounts[0], "all"), 0o755))

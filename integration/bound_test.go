@@ -18,7 +18,7 @@ import (
 func TestNamesGoOverABound(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2"))
 	a, b := c.Mount(), c.Mount()
 	held := awaitHolders(t, c, 2, 2)
 	p := func(m, dir, name string) string { return filepath.Join(m, dir, name) }

@@ -19,7 +19,7 @@ import (
 func TestACircleOfLocksOverRanks(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "1", "--osds", "1", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "1", "--osds", "1"))
 	mounts := []string{c.Mount(), c.Mount()} // the same process is another owner of locks in each
 	held := awaitHolders(t, c, 2, 1)
 	must(t, os.Mkdir(filepath.Join(mounts[0], "d"), 0o755))

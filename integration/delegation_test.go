@@ -150,7 +150,7 @@ func TestAsyncOperationsAreSeenAtOnce(t *testing.T) {
 }
 
 func TestAsyncOperationsSurviveFailover(t *testing.T) {
-	c := harness.Up(t, harness.Args("--standbys", "1", "--beacon-interval", "500ms"))
+	c := harness.Up(t, harness.Args("--standbys", "1"))
 	a, b, local := c.Mount(), c.Mount(), t.TempDir()
 	holder := awaitHolders(t, c, 1, 1)[0]
 	dir := mkdir(t, filepath.Join(a, "d"))

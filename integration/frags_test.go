@@ -21,7 +21,7 @@ import (
 func TestADirectoryIsDivided(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--standbys", "1", "--beacon-interval", "500ms", "--mds-dir-split", "100"))
+	c := harness.Up(t, harness.Args("--standbys", "1", "--mds-dir-split", "100"))
 	a, b, l := c.Mount(), c.Mount(), c.Mount()
 	const fixed, moving = 150, 400
 	must(t, os.Mkdir(filepath.Join(a, "d"), 0o755))
@@ -97,7 +97,7 @@ func TestADirectoryIsDivided(t *testing.T) {
 func TestALargeDirectoryChangesItsRank(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--beacon-interval", "500ms", "--mds-dir-split", "100", "--mds-freeze-names", "100"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--mds-dir-split", "100", "--mds-freeze-names", "100"))
 	a, b := c.Mount(), c.Mount()
 	awaitHolders(t, c, 2, 0)
 	const names = 1500
