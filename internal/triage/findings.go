@@ -12,6 +12,7 @@ type Finding struct {
 	Subject  string       `json:"subject"`
 	Evidence string       `json:"evidence"`
 	OSDs     []wire.OSDID `json:"osds,omitempty"`
+	MDSAddrs []string     `json:"mds_addrs,omitempty"`
 
 	// Obstacle says why it is still in service. It is empty for a part that is out.
 	Obstacle string `json:"obstacle,omitempty"`
@@ -33,6 +34,7 @@ func (j *Judge) Findings(now int64) []Finding {
 			continue
 		}
 		f := Finding{Kind: s.kind, Subject: s.subject, Evidence: s.evidence, OSDs: j.osdsOf(s.part), Obstacle: s.obstacle}
+		f.MDSAddrs = j.mdsAddrsOf(s.part)
 		if s.quarantined {
 			f.ProbationSeconds = max(1, (j.probationLeft(now, s)+second-1)/second)
 		}

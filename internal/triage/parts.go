@@ -63,6 +63,15 @@ func (j *Judge) osdsOf(p part) (osds []wire.OSDID) {
 	return osds
 }
 
+func (j *Judge) mdsAddrsOf(p part) (addrs []string) {
+	for _, d := range j.daemonsOf(p) {
+		if d.instance.Kind == wire.KindMDS {
+			addrs = append(addrs, d.addr)
+		}
+	}
+	return addrs
+}
+
 // nameOf names the part of the given size around d, for people.
 func (j *Judge) nameOf(d *daemon, s scope) string {
 	place := j.placeOf(d)

@@ -2,6 +2,7 @@ package triagesim
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -120,6 +121,13 @@ func TestTheSickPartLeavesAndReturns(t *testing.T) {
 			w.wantFinding(c.kind, c.subject, "")
 			if holder := w.state.FS.Ranks[0].Daemon; c.sick(w.byAddr[holder.Addr]) {
 				t.Fatalf("the rank stays on %s", holder.Addr)
+			}
+			findings := w.findings()
+			for _, d := range w.state.FS.Standbys {
+				listed := slices.ContainsFunc(findings, func(f triage.Finding) bool { return slices.Contains(f.MDSAddrs, d.Addr) })
+				if sick := c.sick(w.byAddr[d.Addr]); listed != sick {
+					t.Fatalf("the standby at %s is sick: %v, and the findings are %+v", d.Addr, sick, findings)
+				}
 			}
 			epoch := w.state.OSD.Epoch
 			w.elect()

@@ -16,7 +16,11 @@ func (c *Cluster) StopMDS(ctx context.Context, servers []string, downtime bool) 
 	if err != nil {
 		return err
 	}
-	if reasons := v.rankReasons(); reasons != nil && !downtime {
+	reasons, err := c.rankReasons(ctx, v)
+	if err != nil {
+		return err
+	}
+	if reasons != nil && !downtime {
 		return fmt.Errorf("%s: start another MDS, or stop the file system with --all", reasonsText(reasons))
 	}
 	if err := c.Command(ctx, "stop-mds", servers); err != nil {

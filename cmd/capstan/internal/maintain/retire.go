@@ -220,8 +220,8 @@ func firstOSD(m *clustermap.OSDMap, ids []wire.OSDID, match func(clustermap.OSD)
 
 func (r *Retirement) stop(ctx context.Context, v view) (string, error) {
 	if slices.ContainsFunc(v.servers, func(s mon.ServerRow) bool { return s.Maintenance.Retirement != mon.RetirementStopping }) {
-		if reasons := v.rankReasons(); reasons != nil {
-			return reasonsText(reasons), nil
+		if reasons, err := r.cluster.rankReasons(ctx, v); err != nil || reasons != nil {
+			return reasonsText(reasons), err
 		}
 		if err := r.cluster.Command(ctx, "stop-drained", r.servers); err != nil {
 			return "", err

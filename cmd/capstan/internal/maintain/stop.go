@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -74,13 +76,17 @@ func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) 
 	if err != nil {
 		return Verdict{}, err
 	}
+	ofRanks, err := c.rankReasons(ctx, v)
+	if err != nil {
+		return Verdict{}, err
+	}
 	reasons := []Reason{}
 	if refused, ok := errors.AsType[*mon.Refused](quorumErr); ok {
 		reasons = append(reasons, Reason{Check: "quorum", Text: refused.Text})
 	} else {
 		reasons = append(reasons, v.quorumReasons(q)...)
 	}
-	reasons = append(append(reasons, v.pgReasons()...), v.rankReasons()...)
+	reasons = append(append(reasons, v.pgReasons()...), ofRanks...)
 	reasons = append(reasons, v.shardReasons(coded)...)
 	return Verdict{Servers: servers, Safe: len(reasons) == 0, Reasons: reasons}, nil
 }
@@ -190,7 +196,16 @@ func inParentheses(causes []string) string {
 	return " (" + strings.Join(causes, ", ") + ")"
 }
 
-func (v view) rankReasons() (reasons []Reason) {
+// rankReasons says why standbys could not take over the servers' ranks.
+func (c *Cluster) rankReasons(ctx context.Context, v view) ([]Reason, error) {
+	sick, err := connect.ParseSuspects(connect.MonCommand(ctx, c.mons, "suspects"))
+	if err != nil {
+		return nil, err
+	}
+	return v.rankReasons(sick), nil
+}
+
+func (v view) rankReasons(sick []triage.Finding) (reasons []Reason) {
 	held, vacant, standbys := 0, 0, 0
 	for _, r := range slices.Sorted(maps.Keys(v.fs.Ranks)) {
 		switch in := v.fs.Ranks[r]; {
@@ -205,14 +220,21 @@ func (v view) rankReasons() (reasons []Reason) {
 			}
 		}
 	}
+	var unfit []string
 	for _, d := range v.fs.Standbys {
-		if !v.hosts(d) {
+		switch {
+		case v.hosts(d):
+		case slices.ContainsFunc(sick, func(f triage.Finding) bool { return slices.Contains(f.MDSAddrs, d.Addr) }):
+			unfit = append(unfit, fmt.Sprintf("mds.%s has a fault that `capstan health` names", d.Name))
+		default:
 			standbys++
 		}
 	}
+	slices.Sort(unfit)
 	if held > 0 && standbys < held+vacant {
-		reasons = append(reasons, Reason{Check: "ranks", Lasting: vacant == 0 && v.allMDSsRun(),
-			Text: fmt.Sprintf("%d ranks would need a standby MDS, and the other servers have %d", held+vacant, standbys)})
+		reasons = append(reasons, Reason{Check: "ranks", Lasting: vacant == 0 && unfit == nil && v.allMDSsRun(),
+			Text: fmt.Sprintf("%d ranks would need a standby MDS, and the other servers have %d%s",
+				held+vacant, standbys, inParentheses(unfit))})
 	}
 	return reasons
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -84,13 +85,26 @@ func TestWhichStopsAreSafe(t *testing.T) {
 			c.before(v, &q)
 		}
 		var failed []string
-		reasons := slices.Concat(v.quorumReasons(q), v.pgReasons(), v.rankReasons())
+		reasons := slices.Concat(v.quorumReasons(q), v.pgReasons(), v.rankReasons(nil))
 		for _, r := range reasons {
 			failed = append(failed, r.Check)
 		}
 		if fmt.Sprint(failed) != c.want {
 			t.Errorf("%s: got %v, want %s", c.name, reasons, c.want)
 		}
+	}
+}
+
+func TestASickStandbyMakesNoStopSafe(t *testing.T) {
+	v, _ := cluster(t)
+	v.servers, v.others = v.servers[:1], v.servers[1:]
+	sick := []triage.Finding{{MDSAddrs: []string{"b:3", "c:3", "d:3"}}}
+	if reasons := v.rankReasons(sick); reasons != nil {
+		t.Errorf("with one healthy standby: %v", reasons)
+	}
+	reasons := v.rankReasons(append(sick, triage.Finding{MDSAddrs: []string{"e:3"}}))
+	if len(reasons) != 1 || reasons[0].Lasting || !strings.Contains(reasons[0].Text, "mds.e has a fault") {
+		t.Errorf("with only sick standbys: %v, want a reason that names them and can pass", reasons)
 	}
 }
 
@@ -125,7 +139,7 @@ func TestWaitingIsHopelessOnlyIfAWholeClusterWouldRefuseToo(t *testing.T) {
 		if c.before != nil {
 			c.before(v, &q)
 		}
-		verdict := Verdict{Reasons: slices.Concat(v.quorumReasons(q), v.pgReasons(), v.rankReasons())}
+		verdict := Verdict{Reasons: slices.Concat(v.quorumReasons(q), v.pgReasons(), v.rankReasons(nil))}
 		if len(verdict.Reasons) == 0 || verdict.Hopeless() != c.hopeless {
 			t.Errorf("%s: the reasons are %+v", c.name, verdict.Reasons)
 		}

@@ -2,15 +2,12 @@ package health
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 	"github.com/capstan-fs/capstan/internal/triage"
-	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -22,18 +19,11 @@ var sickCodes = map[triage.Kind]string{
 	triage.Unsteady: "OSD_UNSTEADY",
 }
 
-// fetchSick asks the leading monitor for the half-broken parts. Older monitors know of none.
+// fetchSick asks the leading monitor for the half-broken parts.
 func (s *Status) fetchSick(ctx context.Context, m *monc.Client) error {
-	text, err := connect.MonCommand(ctx, m, "suspects")
-	if refused := new(mon.Refused); errors.As(err, &refused) {
-		return nil
-	}
+	findings, err := connect.ParseSuspects(connect.MonCommand(ctx, m, "suspects"))
 	if err != nil {
 		return err
-	}
-	var findings []triage.Finding
-	if err := json.Unmarshal(text, &findings); err != nil {
-		return fmt.Errorf("the monitors' list of suspects: %w", err)
 	}
 	for _, f := range slices.Backward(findings) {
 		s.addSick(f)

@@ -2,15 +2,12 @@ package why
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/triage"
-	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 )
 
 const suspectsTimeout = 3 * time.Second
@@ -22,15 +19,8 @@ func (s *snapshot) askQuarantines(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, suspectsTimeout)
 	defer cancel()
-	text, err := s.admin.MonCommand(ctx, "suspects")
-	if _, older := errors.AsType[*mon.Refused](err); older {
-		return nil
-	}
+	findings, err := connect.ParseSuspects(s.admin.MonCommand(ctx, "suspects"))
 	if err != nil {
-		return err
-	}
-	var findings []triage.Finding
-	if err := json.Unmarshal(text, &findings); err != nil {
 		return err
 	}
 	s.keptDown = map[string]string{}
