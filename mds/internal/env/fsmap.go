@@ -41,6 +41,12 @@ func (e *Env) peer(n wire.Rank) clustermap.RankInfo {
 // PeerActive reports whether rank n is active.
 func (e *Env) PeerActive(n wire.Rank) bool { return e.peer(n).State == clustermap.RankActive }
 
+// ShownInReplay reports whether the FSMap still shows this rank in replay.
+func (e *Env) ShownInReplay() bool {
+	state := e.peer(e.Rank).State
+	return state == clustermap.RankReplay || state == clustermap.RankResolve
+}
+
 // Stopped reports whether rank n has retired. It owned nothing and had no open transaction.
 func (e *Env) Stopped(n wire.Rank) bool { return e.peer(n).State == clustermap.RankStopped }
 

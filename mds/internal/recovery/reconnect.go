@@ -25,6 +25,10 @@ type window struct {
 	reclaimed         []*cache.Inode
 	opening           map[wire.Ino][]func() // searches that wait for a directory
 	timer             timer.Timer
+
+	// Clients learn of the window from the FSMap, so their time runs only once that shows it.
+	announced   bool
+	announcedAt int64
 }
 
 // client is what a session has declared over its current transport.
@@ -174,13 +178,13 @@ func (r *Recovery) Disconnected(id uint64) {
 }
 
 func (r *Recovery) windowEnd() int64 {
-	return min(r.window.lastAnswer+windowIdleNs, r.window.began+min(r.Sessions.Times.Revoke, windowMaxNs))
+	return min(r.window.lastAnswer+windowIdleNs, r.window.announcedAt+min(r.Sessions.Times.Revoke, windowMaxNs))
 }
 
 // Tick sends deferred grants, and evicts the sessions that have missed the window.
 func (r *Recovery) Tick() {
 	r.regrantBatch()
-	if !r.window.open || r.Env.Now < r.windowEnd() || len(r.inbox.queue) > 0 {
+	if !r.window.open || !r.window.announced || r.Env.Now < r.windowEnd() || len(r.inbox.queue) > 0 {
 		return
 	}
 	for _, s := range r.Sessions.All() {
@@ -199,6 +203,10 @@ func (r *Recovery) checkWindow() {
 	}
 	busy := func(s *sessions.Session) bool {
 		return s.State() == sessions.Evicting || reconnecting(s) && r.clients[s].lookups > 0
+	}
+	if !r.window.announced {
+		r.window.announced = !r.Env.ShownInReplay()
+		r.window.announcedAt, r.window.lastAnswer = r.Env.Now, r.Env.Now
 	}
 	r.Env.Timers.Stop(&r.window.timer)
 	if slices.ContainsFunc(r.Sessions.All(), undeclared) {

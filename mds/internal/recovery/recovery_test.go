@@ -107,6 +107,32 @@ func TestSilentSessionIsFencedAndStartsAQuietPeriod(t *testing.T) {
 	}
 }
 
+// The server that had the rank may have had the leading monitor too. Until there is another, no client
+// learns that it can reconnect.
+func TestTheWindowBeginsWhenTheFSMapShowsIt(t *testing.T) {
+	f := newFixture()
+	f.SetRanks(1)
+	f.Env.FSMap.Ranks[0] = clustermap.RankInfo{State: clustermap.RankReplay}
+	f.r.startReconnect()
+	pass := func(ns int64) {
+		f.Env.Now += ns
+		f.r.Tick()
+		f.r.Continue()
+	}
+	pass(2 * windowMaxNs)
+	f.Env.FSMap.Ranks[0] = clustermap.RankInfo{State: clustermap.RankReconnect}
+	f.r.Continue()
+	pass(windowIdleNs - 1)
+	if f.a.Ending() || f.b.Ending() {
+		t.Fatalf("before their time is over, the sessions are %v and %v", f.a.State(), f.b.State())
+	}
+	f.reconnect(f.a)
+	pass(windowIdleNs)
+	if f.a.Ending() || !f.b.Ending() {
+		t.Errorf("the session that has reconnected is %v, and the silent one %v", f.a.State(), f.b.State())
+	}
+}
+
 func TestDeclaredCapsNeedARangeAndMustNotConflict(t *testing.T) {
 	f := newFixture()
 	with, without := f.Add(f.Root, "with", record.ModeReg), f.Add(f.Root, "without", record.ModeReg)
