@@ -117,6 +117,7 @@ func (p *pg) onAck(from wire.OSDID, m *wire.ReplAck) {
 		return
 	}
 	q.Full = m.Full != space.HasRoom
+	q.AnsweredAt = e.Now
 	p.members.OnAck(q, m.Version, m.Gap || q.Full)
 	if p.sender.OnAck(q, m) {
 		p.touch()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -35,6 +36,31 @@ func TestAMemberThatNeverAcknowledgesIsDropped(t *testing.T) {
 	w.run(15)
 	if !silent() {
 		t.Fatalf("not proposed for removal: %+v", w.asked)
+	}
+}
+
+// The monitors let a primary drop a full member at once. On a full cluster, a primary that is cut off
+// must not use that to become the only member.
+func TestAFullStoreExplainsOnlyAMemberThatStillAnswers(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		w := newTrio(t)
+		w.put("o", "hello")
+		answers := true
+		w.lose = func(to wire.OSDID, m wire.Message) bool {
+			if ack, ok := m.(*wire.ReplAck); ok {
+				ack.Full = space.Full
+			}
+			r, ok := m.(*wire.Repl)
+			return ok && to == 2 && (len(r.Entries) > 0 || !answers)
+		}
+		w.send(testPG, 1, "o", wire.ObjOp{Kind: wire.ObjAppend, Data: []byte("!")})
+		w.run(10)
+		answers = !cutOff
+		w.run(int(w.osds[0].cfg.GraceNs / 1e8))
+		i := slices.IndexFunc(w.asked, func(p Proposal) bool { return strings.HasPrefix(p.Reason, "osd.2 has not acknowledged") })
+		if i < 0 || w.asked[i].Silent != cutOff {
+			t.Errorf("cut off: %v; the proposals are %+v", cutOff, w.asked)
+		}
 	}
 }
 

@@ -40,6 +40,7 @@ type Peer struct {
 
 	Acked, Sent wire.Version
 	ProgressAt  int64 // repl_grace counts from here
+	AnsweredAt  int64 // of its last acknowledgement, with or without progress
 	SentAt      int64 // the resend timeout counts from here
 }
 
@@ -165,7 +166,9 @@ func (s *Set) ProposeDrop(q *Peer, format string, args ...any) {
 // so the monitors may refuse it until they know.
 func (s *Set) ProposeDropSilent(q *Peer, format string, args ...any) {
 	p := s.drop(q, fmt.Sprintf(format, args...))
-	p.Silent = !q.Full // that explains it
+	// A peer that lacks room still answers each time that it is asked again.
+	lacksRoom := q.Full && s.env.Now-q.AnsweredAt <= s.env.GraceNs/3
+	p.Silent = !lacksRoom
 	s.propose(p)
 }
 

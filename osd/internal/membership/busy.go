@@ -5,7 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// busyGraces times repl_grace is the longest that a PG waits for a peer which serves only others.
+// busyGraces times repl_grace pass before a PG proposes to drop a peer which serves only others.
 const busyGraces = 4
 
 // Progress records when each peer last acknowledged a new entry. All PGs of an OSD share one.
