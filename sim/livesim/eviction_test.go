@@ -170,6 +170,39 @@ func TestLockThatAnotherClientHasHeldIsLost(t *testing.T) {
 	})
 }
 
+func TestOnlyALockOfTheSameRangeAndKindCostsAnAbsentClient(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		kept, lost := o.mustOpen(o.away, "kept"), o.mustOpen(o.away, "lost")
+		o.must(errors.Join(kept.lockByte(wire.LockWrite, 5), lost.lockByte(wire.LockWrite, 5), o.away.sync()))
+		o.cutOff()
+		o.evict()
+		beside, same := o.mustOpen(o.peer, "kept"), o.mustOpen(o.peer, "lost")
+		o.must(errors.Join(beside.lockByte(wire.LockWrite, 4), beside.flock(wire.LockWrite, false)))
+		o.must(errors.Join(same.lockByte(wire.LockRead, 4), same.lockByte(wire.LockRead, 5), same.lockByte(wire.LockUnlock, 5)))
+		o.failOver()
+		o.must(beside.lockByte(wire.LockWrite, 6))
+		o.comeBack("locks /lost")
+		if err := beside.lockByte(wire.LockRead, 5); !errors.Is(err, syscall.EAGAIN) {
+			o.Errorf("the peer locks the locked byte: %v", err)
+		}
+	})
+}
+
+func TestDataUnderALockSurvivesALockOfAnotherRange(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		f := o.mustOpen(o.away, "f")
+		o.must(errors.Join(f.lockByte(wire.LockWrite, 5), o.away.sync()))
+		o.cutOff()
+		o.must(f.write(large("late"), 0))
+		o.evict()
+		theirs, err := o.peer.open("f", os.O_RDONLY)
+		o.must(err)
+		o.must(theirs.lockByte(wire.LockRead, 4))
+		o.comeBack()
+		o.peer.expect("f", large("late"))
+	})
+}
+
 func TestAsynchronousChangesAreReplayedUnlessTheirFilesWereUsed(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		o.delegate("d")

@@ -197,6 +197,12 @@ func (f *file) flock(typ wire.LockType, wait bool) error {
 	return call(func(k *client.Caller) error { return f.u.Setlk(k, f.File, l) })
 }
 
+// lockByte takes or drops an fcntl lock, without waiting.
+func (f *file) lockByte(typ wire.LockType, at uint64) error {
+	l := wire.FileLock{Type: typ, Owner: 2, Start: at, End: at}
+	return call(func(k *client.Caller) error { return f.u.Setlk(k, f.File, l) })
+}
+
 func (f *file) close() error {
 	defer f.u.Release(f.File)
 	f.u.UnlockOwner(f.File, 1, true)

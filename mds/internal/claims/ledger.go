@@ -28,12 +28,16 @@ const (
 	MaxUses     = 1 << 15
 	maxKept     = 1 << 13
 	lifeSeconds = 24 * 3600
+	// Beyond so many noted ranges, of one file or of all, a lock counts for its whole file.
+	maxFileRanges = 64
+	maxRanges     = 1 << 15
 )
 
 // Ledger is what one rank remembers of evicted sessions.
 type Ledger struct {
 	absent                      map[uint64]*record.Absence // by session
 	locks                       map[wire.Ino]record.LockUse
+	ranges                      int // in locks
 	kept                        map[wire.Ino]uint64
 	reads                       map[wire.Ino]wire.Epoch
 	floor, lockFloor, readFloor wire.Epoch
@@ -86,9 +90,7 @@ func (l *Ledger) Apply(c *record.Claims) {
 		l.remove(session)
 	}
 	for _, use := range c.Locks {
-		use.Shared = max(use.Shared, l.locks[use.Ino].Shared)
-		use.Exclusive = max(use.Exclusive, l.locks[use.Ino].Exclusive)
-		l.locks[use.Ino] = use
+		l.noteLocks(use)
 	}
 	for _, read := range c.Reads {
 		l.reads[read.Ino] = max(l.reads[read.Ino], read.At)
@@ -144,7 +146,7 @@ func (l *Ledger) review() {
 		clear(l.reads)
 	}
 	if !l.anyLock {
-		maps.DeleteFunc(l.locks, func(ino wire.Ino, _ record.LockUse) bool { return l.watched[ino] == 0 })
+		l.forgetUnwatchedLocks()
 	}
 }
 

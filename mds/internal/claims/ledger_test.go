@@ -25,14 +25,29 @@ func twoAbsent() *Ledger {
 	return l
 }
 
+func shared(start, end uint64) wire.FileLock {
+	return wire.FileLock{Type: wire.LockRead, Start: start, End: end}
+}
+
+func exclusive(start, end uint64) wire.FileLock {
+	return wire.FileLock{Type: wire.LockWrite, Start: start, End: end}
+}
+
+var flock = wire.FileLock{Type: wire.LockWrite, Flock: true}
+
 func TestOnlyAConflictingLockEndsAClaim(t *testing.T) {
 	for _, c := range []struct {
-		theirs, ours wire.LockType
+		theirs, ours wire.FileLock
 		want         bool
 	}{
-		{wire.LockRead, wire.LockRead, true},
-		{wire.LockRead, wire.LockWrite, false},
-		{wire.LockWrite, wire.LockRead, false},
+		{shared(0, 9), shared(0, 9), true},
+		{shared(0, 9), exclusive(9, 20), false},
+		{exclusive(9, 20), shared(0, 9), false},
+		{exclusive(0, 9), exclusive(10, 20), true},
+		{exclusive(10, 20), exclusive(0, 9), true},
+		{flock, exclusive(0, 9), true},
+		{exclusive(0, 9), flock, true},
+		{flock, flock, false},
 	} {
 		l := twoAbsent()
 		l.Apply(l.Locked(listed, c.theirs, 10))
@@ -45,18 +60,52 @@ func TestOnlyAConflictingLockEndsAClaim(t *testing.T) {
 	}
 }
 
+func TestALaterEvictionIsNotChargedWithEarlierLocks(t *testing.T) {
+	l, later := twoAbsent(), absence(3, 20)
+	later.Locked = []wire.Ino{listed}
+	l.Apply(l.Locked(listed, exclusive(0, 9), 10))
+	l.Apply(&record.Claims{Absent: []record.Absence{later}})
+	l.Apply(l.Locked(listed, exclusive(0, 4), 20))
+	if l.MayRelock(l.Of(3), listed, shared(4, 4)) || !l.MayRelock(l.Of(3), listed, shared(5, 5)) {
+		t.Error("the later session has the wrong claims")
+	}
+	if l.MayRelock(l.Of(1), listed, shared(5, 5)) {
+		t.Error("the earlier lock is forgotten")
+	}
+}
+
+func TestLocksBeyondTheLimitCountForTheWholeFile(t *testing.T) {
+	l := twoAbsent()
+	for i := range uint64(maxFileRanges + 1) {
+		if !l.MayRelock(l.Of(1), listed, exclusive(0, 0)) {
+			t.Fatalf("the claim has ended after %d ranges", i)
+		}
+		l.Apply(l.Locked(listed, shared(i+1, i+1), 10))
+	}
+	if l.MayRelock(l.Of(1), listed, exclusive(maxFileRanges+1, 999)) || !l.MayRelock(l.Of(1), listed, shared(0, 999)) {
+		t.Error("the wrong claims have ended")
+	}
+	if l.Locked(listed, shared(999, 999), 10) != nil {
+		t.Error("shared locks are still journaled")
+	}
+	l.Apply(&record.Claims{Ended: []uint64{1, 2}})
+	if l.ranges != 0 {
+		t.Errorf("%d ranges are still counted", l.ranges)
+	}
+}
+
 func TestTooManyLocksEndOnlyTheClaimsThatAreNotListed(t *testing.T) {
 	l := twoAbsent()
 	for i := range wire.Ino(MaxUses + 1) {
-		if !l.MayRelock(l.Of(2), unlisted, wire.LockWrite) {
+		if !l.MayRelock(l.Of(2), unlisted, flock) {
 			t.Fatalf("the claim has ended after %d files", i)
 		}
-		l.Apply(l.Locked(100+i, wire.LockWrite, 10))
+		l.Apply(l.Locked(100+i, flock, 10))
 	}
-	if l.MayRelock(l.Of(2), unlisted, wire.LockWrite) || !l.MayRelock(l.Of(1), listed, wire.LockWrite) {
+	if l.MayRelock(l.Of(2), unlisted, flock) || !l.MayRelock(l.Of(1), listed, flock) {
 		t.Error("the wrong claims have ended")
 	}
-	if l.Locked(unlisted, wire.LockWrite, 10) != nil || len(l.All().Locks) > 0 {
+	if l.Locked(unlisted, flock, 10) != nil || len(l.All().Locks) > 0 {
 		t.Error("locks are still noted")
 	}
 }
@@ -88,7 +137,7 @@ func TestTheOldestAbsencesEndFirst(t *testing.T) {
 
 func TestASegmentHeadRestoresTheLedger(t *testing.T) {
 	l, replayed := twoAbsent(), New()
-	l.Apply(l.Locked(unlisted, wire.LockRead, 12))
+	l.Apply(l.Locked(unlisted, shared(3, 4), 12))
 	l.Apply(l.Read(unlisted, 0, 12))
 	l.Apply(l.Keep(7, 1, 0))
 	head, err := record.ClaimsAmong([]record.Transaction{{ID: 5}, l.All().Row()})

@@ -125,7 +125,7 @@ func (x getlk) Apply(q *request.Request) errno.Code {
 // noteLock ends the claims of evicted sessions that conflict with the lock of q (K3).
 func (x *Service) noteLock(q *request.Request) {
 	if !q.Reclaims() {
-		q.Stamp = max(q.Stamp, x.Sessions.Absences.NoteLock(q.In, q.Lock.Type))
+		q.Stamp = max(q.Stamp, x.Sessions.Absences.NoteLock(q.In, q.Lock))
 	}
 }
 

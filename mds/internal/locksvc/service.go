@@ -140,7 +140,7 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 		if w := x.dequeue(granted[i].Req); w != nil {
 			rep := &wire.Reply{Tid: w.Tid, Lock: w.Lock}
 			rep.Lock.Ticket = granted[i].Ticket
-			noted := x.Sessions.Absences.NoteLock(in, w.Lock.Type)
+			noted := x.Sessions.Absences.NoteLock(in, w.Lock)
 			x.Sessions.Send(w.Session, max(after, noted, in.Stamp.For(w.Session.ID())), uint64(w.Tid), rep)
 			w.Finish()
 		}

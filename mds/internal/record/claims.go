@@ -41,10 +41,20 @@ type InoRange struct{ Next, End wire.Ino }
 // Has reports whether ino is in the range.
 func (r InoRange) Has(ino wire.Ino) bool { return ino >= r.Next && ino < r.End }
 
-// LockUse has the barriers at which a file last got a shared and an exclusive lock.
+// LockUse says which locks a file has got, and at which barriers.
 type LockUse struct {
-	Ino               wire.Ino
+	Ino wire.Ino
+	// These stand for the locks that found no room in Ranges. They count for the whole file, as flocks
+	// and as fcntl locks.
 	Shared, Exclusive wire.Epoch
+	Ranges            []LockedRange `wire:"optional,5"`
+}
+
+// LockedRange is a lock that was granted at the barrier At.
+type LockedRange struct {
+	Flock, Exclusive bool
+	Start, End       uint64 // inclusive; 0 for a flock
+	At               wire.Epoch
 }
 
 // Read has the barrier at which a client last got the right to read a file.

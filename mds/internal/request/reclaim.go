@@ -51,7 +51,7 @@ func (q *Request) mayReclaim() bool {
 	case fence == 0:
 		return false
 	case q.Op == wire.OpSetlk:
-		return !q.In.Rec.ChangedSince(fence) && absences.MayRelock(s, q.In, q.Lock.Type)
+		return !q.In.Rec.ChangedSince(fence) && absences.MayRelock(s, q.In, q.Lock)
 	case absences.BreaksLock(s, q.In, q.Relocked), absences.BreaksLock(s, q.In2, q.Relocked):
 		return false
 	case q.Op == wire.OpOpen: // it waits until other writers have flushed, and is then checked again

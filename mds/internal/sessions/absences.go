@@ -209,15 +209,15 @@ func (x *Absences) FenceOf(s *Session) wire.Epoch {
 }
 
 // NoteLock precedes the grant of a file lock, and returns the stamp of that grant.
-func (x *Absences) NoteLock(in *cache.Inode, typ wire.LockType) journal.Pos {
-	x.noted = max(x.noted, x.commit(x.ledger.Locked(in.Ino(), typ, x.t.Store.Barrier())))
+func (x *Absences) NoteLock(in *cache.Inode, lock wire.FileLock) journal.Pos {
+	x.noted = max(x.noted, x.commit(x.ledger.Locked(in.Ino(), lock, x.t.Store.Barrier())))
 	return x.noted
 }
 
 // MayRelock reports whether s may take a lock of its client's evicted session again.
-func (x *Absences) MayRelock(s *Session, in *cache.Inode, typ wire.LockType) bool {
+func (x *Absences) MayRelock(s *Session, in *cache.Inode, lock wire.FileLock) bool {
 	a := x.InheritedBy(s)
-	return x.ledger.Stands(a) && x.ledger.MayRelock(a, in.Ino(), typ)
+	return x.ledger.Stands(a) && x.ledger.MayRelock(a, in.Ino(), lock)
 }
 
 // NoteRead precedes the grant of Fr, which must wait for Noted.
