@@ -22,6 +22,8 @@ type Maintenance struct {
 	Reweights  []OSDReweight // as they were before the retirement
 }
 
+func (m Maintenance) retires() bool { return m.Retirement != "" }
+
 // MaintenanceRow is one entry of the answer to "server maintenance".
 type MaintenanceRow struct {
 	Server     string     `json:"server"`

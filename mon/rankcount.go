@@ -37,6 +37,7 @@ type rankDemand struct {
 	ranks                  int
 	busy                   int // ranks
 	forCPU, forCache, idle condition
+	unprotected            condition // the ranks would not survive the loss of a server
 }
 
 // condition measures how long something has been true.
@@ -102,15 +103,23 @@ func (l *Leader) rankUses() (uses []mdsUse) {
 	return uses
 }
 
-// decideRankCount adds a rank for each busy one, and removes one after a day without need.
+// decideRankCount adds a rank for each busy one, and removes one after a day without need. It also
+// turns ranks into standbys when servers leave.
 func (l *Leader) decideRankCount() {
 	const key = "number of ranks"
 	d := &l.mdss.demand
 	d.note(l.rankUses(), l.now)
-	if !l.state.policy().AutoRanks || l.state.Settings.Get("mds_balance") == "false" {
+	if !l.state.policy().AutoRanks {
 		return
 	}
-	switch why, most := d.reason(growAfter, l.now), l.survivableRanks(); {
+	most := l.survivableRanks()
+	d.unprotected.note(d.ranks > most, l.now)
+	switch why := d.reason(growAfter, l.now); {
+	case d.ranks > most && slices.ContainsFunc(l.state.table().Maintenance, Maintenance.retires):
+		l.decideOnce(key, &FSRanks{N: uint32(most), Auto: true, Why: "a server is being retired, and standbys must remain"})
+	case d.unprotected.heldFor(shrinkAfter, l.now):
+		l.decideOnce(key, &FSRanks{N: uint32(most), Auto: true, Why: "standbys have been lacking for a day"})
+	case l.state.Settings.Get("mds_balance") == "false":
 	case why != "" && most > d.ranks:
 		l.decideOnce(key, &FSRanks{N: uint32(min(d.ranks+max(d.busy, 1), most)), Auto: true, Why: why})
 	case d.forCPU.heldFor(growAfter, l.now):
@@ -123,10 +132,12 @@ func (l *Leader) decideRankCount() {
 }
 
 // survivableRanks is how many ranks would keep a daemon if a server failed, or a daemon of the only server.
+// It is at least 1.
 func (l *Leader) survivableRanks() int {
 	byHost, all := map[string]int{}, 0
 	for _, d := range l.state.FS.Daemons() {
-		if !l.suspected(d) {
+		server, _ := SplitMDSName(d.Name)
+		if !l.suspected(d) && !l.state.table().maintenanceOf(server).retires() {
 			byHost[d.Host()]++
 			all++
 		}
@@ -135,7 +146,7 @@ func (l *Leader) survivableRanks() int {
 	if len(byHost) > 1 {
 		lost = slices.Max(slices.Collect(maps.Values(byHost)))
 	}
-	return min(all-lost, wire.MaxRanks)
+	return max(1, min(all-lost, wire.MaxRanks))
 }
 
 func (s State) mayAddDaemons() bool {

@@ -78,6 +78,25 @@ func TestARankGoesAfterAnIdleDay(t *testing.T) {
 	f.work(2, allIdle, 1)
 }
 
+func TestRetirementTurnsRanksIntoStandbys(t *testing.T) {
+	f := automaticFleet(t, "a", "b", "c", "d")
+	f.work(40, allBusy, 3)
+	f.s.Servers = &ServerTable{Maintenance: []Maintenance{{Server: "a", Retirement: RetirementDraining}}}
+	f.command("config", "set", "mds_balance", "false")
+	f.work(2, allBusy, 2)
+	f.command("config", "set", "mds_balance", "true")
+	f.work(40, allBusy, 2)
+}
+
+func TestARankGoesAfterADayWithoutAStandby(t *testing.T) {
+	f := automaticFleet(t, "a", "b", "c")
+	f.work(15, allBusy, 2)
+	f.switchOff("c")
+	f.work(60, allBusy, 2)
+	f.l.mdss.demand.unprotected.since -= shrinkAfter
+	f.work(2, allBusy, 1)
+}
+
 func TestServersWithSpareCoresGetAnotherMDS(t *testing.T) {
 	f := automaticFleet(t, "a", "b", "c")
 	f.s.Servers = &ServerTable{}

@@ -56,14 +56,37 @@ func (c *Cluster) Drain(ctx context.Context, servers []string) (*Retirement, err
 		return nil, err
 	}
 	r.Load = r.left(v)
-	if err := v.checkRanksFit(); err != nil {
+	needed, err := c.fewestRanks(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("ask for the number of ranks: %w", err)
+	}
+	if err := v.checkRanksFit(needed); err != nil {
 		return nil, err
 	}
 	return r, c.await(ctx, func() (string, error) { return "", c.Command(ctx, "drain", servers) })
 }
 
+// fewestRanks is 1 if the monitors choose the number, since they lower it for a retirement.
+func (c *Cluster) fewestRanks(ctx context.Context) (int, error) {
+	dump, err := connect.MonCommand(ctx, c.mons, "fs", "dump")
+	if err != nil {
+		return 0, err
+	}
+	var fs struct {
+		Ranks int  `json:"max_ranks"`
+		Auto  bool `json:"auto_ranks"`
+	}
+	if err := json.Unmarshal(dump, &fs); err != nil {
+		return 0, err
+	}
+	if fs.Auto {
+		return 1, nil
+	}
+	return fs.Ranks, nil
+}
+
 // checkRanksFit refuses at the start what would otherwise hold up the last step.
-func (v view) checkRanksFit() error {
+func (v view) checkRanksFit(needed int) error {
 	staying := 0
 	for _, in := range v.fs.Ranks {
 		if in.Daemon.Name != "" && !v.runs(in.Daemon) {
@@ -75,7 +98,7 @@ func (v view) checkRanksFit() error {
 			staying++
 		}
 	}
-	if v.runningMDS() != "" && staying < int(v.fs.MaxRanks) {
+	if v.runningMDS() != "" && staying < needed {
 		return fmt.Errorf("the file system has %d ranks, and the other servers run %d MDS daemons: add a server, or use `capstan fs set ranks`",
 			v.fs.MaxRanks, staying)
 	}
