@@ -1,5 +1,5 @@
 // Package balancer decides which directories go to another metadata rank, so that no rank is the bottleneck
-// while another has time. It is a value that is looked at every few seconds: what the ranks say of their load
+// while another has time. It is a value that is looked at every second: what the ranks say of their load
 // comes in, moves go out, each with a sentence that says why.
 //
 //	watching ── a plan gains enough ──▶ moving ── all ended ──▶ settling ── measured ──▶ watching

@@ -1,14 +1,18 @@
 package rebalance
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -62,5 +66,43 @@ func TestOnlyTheLeaderMovesOnlyUnpinnedDirectories(t *testing.T) {
 	}
 	if got := f.ToPeers[0].(*wire.MoveEnded); errno.Code(got.Errno) != errno.EBUSY {
 		t.Errorf("answer for the pinned directory: %+v", got)
+	}
+}
+
+func TestOnlyIdleSubtreesBeyondARanksShareReturn(t *testing.T) {
+	const ranks = 125
+	const share = subtree.MaxRows / 2 / ranks
+	f, d, rec := setup(1)
+	f.SetRanks(ranks)
+	var roots []*cache.Inode
+	importUpTo := func(count int) {
+		for len(roots) < count {
+			in := f.Add(f.Root, fmt.Sprint(len(roots)), record.ModeDir)
+			f.Subtrees.Set(record.Subtree{Ino: in.Ino(), State: record.Imported, Rank: 2})
+			roots = append(roots, in)
+		}
+	}
+	importUpTo(share)
+	pinned, busy, large := roots[0], roots[1], roots[2]
+	d.Pins = pins{pinned: "pinned"}
+	large.Dir().Header.RFiles = maxEntries + 1
+	f.Load.Add(load.Work{Dir: busy.Ino(), Counter: &busy.Dir().Load})
+	f.Load.EndStep(f.Env.Now, 1e6, 1e6)
+	d.returnIdle()
+	if len(rec.moves) > 0 {
+		t.Fatalf("within its share, the rank moves %+v", rec.moves)
+	}
+
+	importUpTo(share + 5)
+	d.returnIdle()
+	var moved []wire.Ino
+	for _, mv := range rec.moves {
+		if mv.To != 2 {
+			t.Errorf("%v goes to rank %d, and not to that of its parent", mv.Ino, mv.To)
+		}
+		moved = append(moved, mv.Ino)
+	}
+	if want := []wire.Ino{roots[3].Ino(), roots[4].Ino()}; !slices.Equal(moved, want) {
+		t.Errorf("%v return, want %v", moved, want)
 	}
 }
