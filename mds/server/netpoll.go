@@ -22,9 +22,11 @@ const pollEvery = 100 * time.Microsecond
 // processor runs out of goroutines, or after 10 ms. Until then the reader of a quiet connection
 // sleeps, and never gets to the gate where it would overtake a flood.
 type netPoller struct {
-	busy atomic.Int64 // nanoseconds of steps since the last poll
-	file *os.File     // an eventfd that the runtime watches
-	conn syscall.RawConn
+	busy    atomic.Int64 // nanoseconds of steps since the last poll
+	total   atomic.Int64 // of all steps
+	turnEnd atomic.Int64 // the total at which the turn of the daemons ends
+	file    *os.File     // an eventfd that the runtime watches
+	conn    syscall.RawConn
 }
 
 func newNetPoller() (*netPoller, error) {
@@ -39,7 +41,26 @@ func newNetPoller() (*netPoller, error) {
 	return p, nil
 }
 
-func (p *netPoller) worked(d time.Duration) { p.busy.Add(int64(d)) }
+func (p *netPoller) worked(d time.Duration) {
+	p.busy.Add(int64(d))
+	p.total.Add(int64(d))
+}
+
+// maxDaemonsTurn limits what that turn adds to the wait of a client.
+const maxDaemonsTurn = 5 * time.Millisecond
+
+// takeTurns calls poll for a message of an OSD or of another rank, unless it is their turn. That lasts
+// as long as the steps did that the last poll let in. These messages share a few connections. With one
+// step for each round of all clients, flushes and exports would starve at a busy rank.
+func (p *netPoller) takeTurns(poll func()) {
+	before := p.total.Load()
+	if before < p.turnEnd.Load() {
+		return
+	}
+	poll()
+	after := p.total.Load()
+	p.turnEnd.Store(after + min(after-before, int64(maxDaemonsTurn)))
+}
 
 func (p *netPoller) due() bool { return p.busy.Load() >= int64(pollEvery) }
 

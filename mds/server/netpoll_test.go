@@ -61,3 +61,20 @@ func TestBusyGoroutineLetsAReadyReaderRun(t *testing.T) {
 	}
 	t.Errorf("the reader lagged in each of %d attempts", attempts)
 }
+
+func TestDaemonsGetAsLongATurnAsTheClientsHad(t *testing.T) {
+	for clients, want := range map[time.Duration]int{0: 100, 10 * pollEvery: 10, time.Second: 2} {
+		var p netPoller
+		polls := 0
+		for range 100 {
+			p.takeTurns(func() {
+				polls++
+				p.worked(clients)
+			})
+			p.worked(pollEvery)
+		}
+		if polls != want {
+			t.Errorf("100 replies wait for %d rounds of %v, want %d", polls, clients, want)
+		}
+	}
+}

@@ -118,7 +118,7 @@ func (d *Daemon) keepEarly(ev mds.Event) {
 
 // enter is event for those who do not hold the lock.
 func (d *Daemon) enter(ev mds.Event) {
-	d.poll()
+	d.poller.takeTurns(d.poll)
 	d.mu.Lock()
 	d.event(ev)
 	touched := d.takeTouched()
