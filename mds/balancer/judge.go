@@ -40,9 +40,9 @@ func (b *Balancer) measure(p *Plan, ranks []Rank) (e effect) {
 		for j := range ranks {
 			r := &ranks[j]
 			if m.Over != nil {
-				e.parts += r.loadOf(m.Path)
+				e.parts += b.loadOf(r, m.Path)
 			} else if d := r.dir(m.Ino); r.Rank == m.To && d != nil {
-				e.there += d.Load
+				e.there += b.ongoing(d)
 				was[m.To] -= d.Load
 				was[m.From] += d.Load
 			}
@@ -54,11 +54,20 @@ func (b *Balancer) measure(p *Plan, ranks []Rank) (e effect) {
 	return e
 }
 
+// ongoing is the load of a directory, or 0 if that is only fading. The ranks do less when a job has
+// ended, which is no fault of the plan that moved it.
+func (b *Balancer) ongoing(d *Dir) float64 {
+	if b.seen[d.Ino].resting > 0 {
+		return 0
+	}
+	return d.Load
+}
+
 // loadOf is what a directory gives a rank to do: parts of it are reported as what they are parts of.
-func (r *Rank) loadOf(path string) (sum float64) {
+func (b *Balancer) loadOf(r *Rank, path string) (sum float64) {
 	for i := range r.Dirs {
 		if r.Dirs[i].Path == path {
-			sum += r.Dirs[i].Load
+			sum += b.ongoing(&r.Dirs[i])
 		}
 	}
 	return sum

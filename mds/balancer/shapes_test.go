@@ -111,3 +111,18 @@ func TestAfterAWastedMoveTheNextJobMustLastLonger(t *testing.T) {
 		t.Errorf("moved %q early, and %q in time", short(early), short(due))
 	}
 }
+
+func TestAJobThatEndsWhileItsPlanIsMeasuredIsNotTakenBack(t *testing.T) {
+	b := New(Config{})
+	for _, m := range play(t, b, 0, looks, "0 1 /a=.5 /b=.5\n1 0") {
+		b.Ended(20e9, m.Ino, "")
+	}
+	for i, load := range []float64{0.8, 1, 0.5, 0.25} {
+		if moves := play(t, b, looks+i, 1, fmt.Sprintf("0 %g /b=%[1]g\n1 %[1]g /a=%[1]g", load)); len(moves) > 0 {
+			t.Fatalf("moved %q: %s", short(moves), moves[0].Why)
+		}
+	}
+	if outcome := b.State().History[0].Outcome; !strings.Contains(outcome, "too little to do") {
+		t.Errorf("the outcome is %q", outcome)
+	}
+}
