@@ -173,6 +173,9 @@ func (b *Balancer) Ended(now int64, ino wire.Ino, reason string) {
 		} else {
 			m.End = reason
 			b.counts.Refused++
+			if s := b.seen[ino]; s != nil {
+				s.age = 0 // its load has to pay for another attempt too
+			}
 			b.hold(ino, now, retry, "it could not be moved lately: "+reason)
 			b.held[ino].names = m.Over != nil
 		}

@@ -26,7 +26,8 @@
 //     for as long.
 //   - The plan relieves that rank by `mds_balance_min_gain`.
 //   - It has been in use for three intervals, and for as long as its move will take. It needs 15 if
-//     a load near it has ended soon after a move, and 30 if it is only read.
+//     a load near it has ended soon after a move, and 30 to 600 by its size if it is only read.
+//     A failed move begins that time again.
 //   - It has not moved for 30 intervals. This doubles with each move.
 //   - It has no export pin on, above or below it.
 //   - Files are seldom renamed or linked in or out of it, since that would need two ranks.
@@ -45,7 +46,7 @@
 //
 // # Reverting
 //
-// After four intervals the balancer measures the plan. It reverts if:
+// After four intervals the balancer measures the plan. Unless the moved load has ended, it reverts if:
 //
 //   - The ranks together answer less than 95 % of the requests, as when they share a CPU. Planning
 //     then pauses for 60 intervals, doubling each time up to 32 times that. A spread directory is

@@ -245,7 +245,7 @@ const slack = 0.85
 // too large still helps by what it brings the two nearer to each other, unless its parts can do better.
 func (n need) worth(d *node) float64 {
 	switch {
-	case d.Load > 0.8*n.gap: // the ranks would only swap their roles
+	case d.Load > 0.7*n.gap: // the ranks would only swap their roles
 		return 0
 	case d.Load <= min(n.give, n.take):
 		return d.Load
@@ -253,6 +253,8 @@ func (n need) worth(d *node) float64 {
 		return 0
 	case d.Load <= n.gap/2: // it needs a rank of its own, so it goes before smaller ones fill them
 		return d.Load
+	case mostlyRead(d.Dir): // that small gain is not worth its readers' caches
+		return 0
 	}
 	return (n.gap - d.Load) / 4
 }

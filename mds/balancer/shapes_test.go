@@ -48,8 +48,9 @@ func TestVeryManySmallDirectoriesGoWithFragmentsOrInSeveralPlans(t *testing.T) {
 
 func TestALoadMustLastLongerTheLessItsMovePays(t *testing.T) {
 	for load, needed := range map[string]int{
-		"0 1 /a=.5,read /b=.5,read\n1 0":       readLooks,
-		"0 1 /a=.5,4000000 /b=.5,4000000\n1 0": 8,
+		"0 1 /a=.5,read /b=.5,read\n1 0":           55,
+		"0 1 /a=.5,read,9000 /b=.5,read,9000\n1 0": 600,
+		"0 1 /a=.5,4000000 /b=.5,4000000\n1 0":     8,
 	} {
 		b := New(Config{})
 		early := play(t, b, 0, needed-1, load)
@@ -124,5 +125,24 @@ func TestAJobThatEndsWhileItsPlanIsMeasuredIsNotTakenBack(t *testing.T) {
 	}
 	if outcome := b.State().History[0].Outcome; !strings.Contains(outcome, "too little to do") {
 		t.Errorf("the outcome is %q", outcome)
+	}
+}
+
+func TestTheOnlyJobOfARankDoesNotMoveWhole(t *testing.T) {
+	for _, load := range []string{"0 .79 /jobs=.6\n1 0", "0 1 /scan=.61,read\n1 0"} {
+		if moves := play(t, New(Config{}), 0, 600, load); len(moves) > 0 {
+			t.Errorf("%s: moved %q", load, short(moves))
+		}
+	}
+}
+
+func TestReadsMustLastAgainAfterAFailedMove(t *testing.T) {
+	const load = "0 1 /a=.5,read /b=.5,pinned\n1 0"
+	b := New(Config{})
+	needed := readLooks(100)
+	b.Ended(int64(needed)*10e9, play(t, b, 0, needed, load)[0].Ino, "it has taken too long")
+	early := play(t, b, needed, needed-1, load)
+	if due := play(t, b, 2*needed-1, 1, load); len(early) != 0 || len(due) != 1 {
+		t.Errorf("moved %q early, and %q in time", short(early), short(due))
 	}
 }

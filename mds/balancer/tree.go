@@ -13,9 +13,6 @@ import (
 const (
 	// waryLooks is how long a load must last near one that has ended soon after its move.
 	waryLooks = 15
-	// readLooks is how long reads must last. Their clients will soon have cached all, unless a move
-	// takes their caps.
-	readLooks = 30
 	// entryNs is about what a move costs for each entry below the directory.
 	entryNs = 20_000
 )
@@ -90,10 +87,15 @@ func (b *Balancer) treeOf(r *Rank, now int64) *tree {
 
 func mostlyRead(d *Dir) bool { return d.Reads > 0.85*d.Load }
 
+// readLooks is how long reads must last. Their clients will soon have cached all, unless a move takes
+// their caps, and they cannot cache while it runs. That of a large tree may take all its time, and
+// must then still cost only a tenth.
+func readLooks(entries uint64) int { return int(min(30+entries/4, 10*patience)) }
+
 func (b *Balancer) lasting(n *node) bool {
 	needed := max(looks, b.looksToMove(n.Dir))
 	if mostlyRead(n.Dir) {
-		needed = max(needed, readLooks)
+		needed = max(needed, readLooks(n.Names))
 	}
 	if n.wary {
 		needed = max(needed, waryLooks)
