@@ -82,6 +82,9 @@ func TestIdleCapsReturnInBulkOrElseByRevokes(t *testing.T) {
 		w.r.sessions.Get(uint64(c.key)).Features |= wire.ClientVacate
 		for i := range files {
 			u.must(&wire.Request{Op: wire.OpMknod, Ino: d, Name: fmt.Sprint("f", i), Mode: 0o100644})
+			if i%4 == 0 {
+				u.mkdir(d, fmt.Sprint("d", i))
+			}
 		}
 		rk.rest()
 		c.msgs = nil

@@ -27,7 +27,10 @@ func (r logHost) OldestDirty() (journal.Pos, bool) {
 
 // FlushBefore starts about one piece's worth of writes. Each piece that completes calls it again.
 func (r logHost) FlushBefore(pos journal.Pos) {
-	const atOnce = 16
+	atOnce := 16
+	if r.subtrees.NumExports() > 0 { // clients wait, and at a busy rank each round trip is long
+		atOnce = 128
+	}
 	dirty, end := r.cache.DirtyDirs(), r.env.StepWork()+cache.MaxFlushPiece
 	for i := 0; i < min(len(dirty), atOnce) && dirty[i].DirtySince() < pos && r.env.StepWork() < end; i++ {
 		r.cache.Flush(dirty[i])

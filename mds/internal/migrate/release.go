@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	minBulk        = 16   // files of one client; fewer are revoked
-	maxBulk        = 1024 // files in one message
+	minBulk        = 16   // inodes of one client; fewer are revoked
+	maxBulk        = 1024 // inodes in one message
 	bulkScanNs     = 10e6
 	bulkPatienceNs = 200e6 // for the next release, besides the rank's own queue
 )
 
 // bulkRelease is the start of a round of precopy. A client is asked in one message to release the caps
-// of all files that it does not use, and answers in batches. That costs a fraction of a revoke for each.
+// of all inodes that it does not use, and answers in batches. That costs a fraction of a revoke for each.
 // The client need not comply, so what remains is revoked.
 type bulkRelease struct {
 	asked       []askedCap
@@ -39,7 +39,7 @@ func (x *export) askForReleases(inodes []*cache.Inode) {
 	byClient := map[uint64][]askedCap{}
 	for _, in := range inodes {
 		for _, rec := range in.Caps.All() {
-			if !in.IsDir() && unwanted(rec) {
+			if unwanted(rec) {
 				byClient[rec.Client] = append(byClient[rec.Client], askedCap{in, rec})
 			}
 		}
