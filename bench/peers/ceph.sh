@@ -79,7 +79,7 @@ up() {
 	[ -z "${RANKS:-}" ] || admin fs set bench max_mds "$RANKS"
 	admin osd set noscrub
 	admin osd set nodeep-scrub
-	[ -z "${OSDS:-}" ] || admin balancer off
+	[ -z "${OSDS:-}" ] || await 120 admin balancer off # once the manager has loaded that module
 	if variant zstd; then
 		admin osd pool set data compression_algorithm zstd
 		admin osd pool set data compression_mode aggressive

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/capstan-fs/capstan/bench/internal/rig"
 )
 
@@ -58,8 +60,10 @@ func (b brake) set(on bool) {
 	}
 }
 
+// cpu reads the process's clock, as clock_getcpuclockid(3) names it. The ticks in /proc are too coarse.
 func (b brake) cpu() time.Duration {
-	user, system, err := rig.ProcessCPU(b.pid)
-	rig.Must(err)
-	return user + system
+	const scheduledTime = 2
+	var used unix.Timespec
+	rig.Must(os.NewSyscallError("clock_gettime", unix.ClockGettime(^int32(b.pid)<<3|scheduledTime, &used)))
+	return time.Duration(used.Nano())
 }

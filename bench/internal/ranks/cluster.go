@@ -25,6 +25,9 @@ type cluster struct {
 	setup
 	peer   rig.Peer
 	brakes []brake
+	// idleCPU is the part of a core that the ranks take without requests. Under the cap that would
+	// count thirty times as much as in real use.
+	idleCPU float64
 }
 
 func mountName(client int) string { return fmt.Sprint("mnt-", client) }
@@ -41,6 +44,10 @@ func startCluster(c config, p rig.Peer, s setup) *cluster {
 		names = append(names, mountName(client))
 	}
 	cl.remount(names...)
+	before := cl.sample(&progress{})
+	time.Sleep(rest)
+	after := cl.sample(&progress{})
+	cl.idleCPU = (after.cpu - before.cpu).Seconds() / after.at.Sub(before.at).Seconds()
 	return cl
 }
 
@@ -120,6 +127,7 @@ func (c *cluster) run(l load) Result {
 	workers.Wait()
 
 	first, last := samples[0], samples[len(samples)-1]
+	cpu := (last.cpu - first.cpu).Seconds() - c.idleCPU*last.at.Sub(first.at).Seconds()
 	return Result{Rate: last.rateSince(samples[settled]), WholeRate: last.rateSince(first),
-		CPUMicros: float64((last.cpu - first.cpu).Microseconds()) / float64(max(last.ops, 1))}
+		CPUMicros: 1e6 * cpu / float64(max(last.ops, 1))}
 }

@@ -37,7 +37,7 @@ const (
 
 var loads = []load{
 	{name: "private", prepare: builder.private, work: (*worker).createOwn},
-	{name: "wide", prepare: builder.wide, work: func(w *worker) {
+	{name: "wide", changing: true, prepare: builder.wide, work: func(w *worker) {
 		w.create(path(w.groupOf(w.top, w.id), dirsPerClient*w.id+w.turn%dirsPerClient))
 	}},
 	{name: "volume", parent: "volumes", prepare: builder.volume, work: (*worker).createOwn},

@@ -41,7 +41,7 @@ type Result struct {
 	Pinned     bool
 	Rate       float64 // operations a second, once the balancer has had its time
 	WholeRate  float64 // from the start
-	CPUMicros  float64 // of all ranks for an operation, from the start
+	CPUMicros  float64 // of all ranks for an operation, from the start, beyond what they take when idle
 }
 
 type config struct {
