@@ -207,7 +207,18 @@ func (c *client) tryAsync(r *wire.Request, rec *record) bool {
 	}
 	rec.ret, rec.until = c.w.tick(), c.w.now
 	c.w.res.Async++
+	c.showToOthers(p[2].ino)
 	return true
+}
+
+// showToOthers has each other client stat a changed inode, if its cache would answer. None should, and
+// by chance one would seldom ask before the rank's revoke has arrived.
+func (c *client) showToOthers(ino wire.Ino) {
+	for _, other := range c.w.clients {
+		if in := other.nodes[ino]; other != c && in != nil && in.mayAttr(statMask) {
+			other.do(func() { other.stat(ino, func(*record) {}) })
+		}
+	}
 }
 
 func (c *client) applyPrediction(r *wire.Request, p [4]*node) {

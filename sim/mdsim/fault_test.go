@@ -49,7 +49,7 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 		{"a read of sums asks no other rank", mds.FaultSumsAlone, 3, "sums", 0},
 		{"a directory changes while other ranks trust what they know of it", mds.FaultReplicaStays, 5, "pins", 0},
 		{"a region is granted while another client has it", mds.FaultRegionEarly, 1, "regions", 0},
-		{"a directory is delegated while others cache its entries", mds.FaultDelegateShared, 212, "delegated", 0},
+		{"a directory is delegated while others cache its entries", mds.FaultDelegateShared, 12, "delegated", 0},
 		{"a read of sums recalls no delegation", mds.FaultAsyncUncounted, 184, "delegated", 0},
 		{"file locks forgotten by a restart", 0, 10, "locks", wrong.Of(wrong.LockLostOnRestart)},
 		{"waiters for file locks forgotten by a restart", 0, 1, "locks", wrong.Of(wrong.WaiterLostOnRestart)},
