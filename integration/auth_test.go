@@ -17,7 +17,6 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
 	"github.com/capstan-fs/capstan/internal/testkit"
-	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
 func authRefused(t *testing.T, c *harness.Cluster, want string, args ...string) {
@@ -96,7 +95,7 @@ func TestReleasedClusterIsSecuredUnderLoad(t *testing.T) {
 	var load errgroup.Group
 	defer func() { stop(); must(t, load.Wait()) }()
 	load.Go(func() error {
-		_, err := storm.Sequential(ctx, storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: stallLimit(time.Minute)})
+		_, err := storm.Sequential(ctx, backgroundStorm(t, dir))
 		return err
 	})
 	for _, p := range c.Procs() {

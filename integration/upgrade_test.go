@@ -42,7 +42,7 @@ func upgradeUnderLoad(t *testing.T, version string) {
 		dir := mounts.join(name)
 		must(t, os.Mkdir(dir[0], 0o755))
 		g.Go(func() error {
-			steps, err := run(storm.Config{Dirs: dir[:], Seed: seeds.First(t), Duration: time.Hour, Patience: stallLimit(time.Minute)})
+			steps, err := run(backgroundStorm(t, dir))
 			t.Logf("%s: %d steps", name, steps)
 			return err
 		})
@@ -84,6 +84,15 @@ func upgradeUnderLoad(t *testing.T, version string) {
 	says(t, c, []string{"mon finalize (from "}, "events")
 	c.Must(set...)
 	saysEventually(t, c, []string{"1GiB", "osd.0 osd.1 osd.2"}, "config", "show", "recovery_rate")
+}
+
+// backgroundStorm lasts as long as its test. Only the long form lets it take all the CPU meanwhile.
+func backgroundStorm(t *testing.T, dirs hostPair) storm.Config {
+	cfg := storm.Config{Dirs: dirs[:], Seed: seeds.First(t), Duration: time.Hour, Patience: stallLimit(time.Minute)}
+	if !long() {
+		cfg.Pause = 20 * time.Millisecond
+	}
+	return cfg
 }
 
 // snapshotBetweenReleases has each mount take a snapshot of a file that the other is writing.

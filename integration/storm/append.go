@@ -45,6 +45,7 @@ func Appends(ctx context.Context, cfg Config, workersPerMount int) (records int,
 					return
 				}
 				wrote[w]++
+				time.Sleep(cfg.Pause)
 			}
 		}()
 	}

@@ -26,6 +26,7 @@ type Config struct {
 	Logf     func(format string, args ...any) // progress; may be nil
 	Patience time.Duration                    // when > 0: an operation that takes longer is an error …
 	Stuck    func(what string)                // … and this is told while it still waits; may be nil
+	Pause    time.Duration                    // after each operation of Sequential and Appends
 }
 
 // impatient is an operation that took longer than Config.Patience.
@@ -93,6 +94,7 @@ func Sequential(ctx context.Context, cfg Config) (steps int, err error) {
 		if err := s.step(); err != nil {
 			return steps, fmt.Errorf("seed %d, step %d: %w\nlast steps:\n  %s", cfg.Seed, steps, err, strings.Join(s.trail, "\n  "))
 		}
+		time.Sleep(cfg.Pause)
 	}
 	return steps, nil
 }

@@ -37,11 +37,11 @@ func Await[C Check](t testing.TB, what string, check C) {
 	}
 }
 
-// pause adds little to the wait so far. In a long wait, it keeps a costly check to a third of the time.
+// pause adds little to the wait so far. In a long wait, it keeps a costly check to a tenth of the time.
 func pause(waited, lastCheck time.Duration) time.Duration {
 	const usual, longest = 250 * time.Millisecond, 5 * time.Second
 	forWait := min(waited/20, usual)
-	forCost := min(2*lastCheck, usual+waited/10, longest)
+	forCost := min(9*lastCheck, usual+waited/10, longest)
 	return max(time.Millisecond, forWait, forCost)
 }
 
