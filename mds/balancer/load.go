@@ -52,6 +52,7 @@ type steady struct {
 	load    float64
 	age     int // the looks in which it was in use
 	resting int // the last looks, in which it was not
+	first   int // the first look it was in
 	at      int // the last look it was in
 	// waryUntil is the look up to which loads below it are taken to be short, since one was.
 	waryUntil int
@@ -124,7 +125,7 @@ func (b *Balancer) note(ranks []Rank) {
 		for _, d := range ranks[i].Dirs {
 			s := b.seen[d.Ino]
 			if s == nil {
-				s = &steady{}
+				s = &steady{first: b.look}
 				b.seen[d.Ino] = s
 			}
 			s.note(d.Load)

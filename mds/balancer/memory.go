@@ -27,7 +27,8 @@ func (s *deal) relieveCaches() {
 	fair := from.Load / float64(len(targets)+1)
 	for _, n := range from.nodes {
 		history := s.b.seen[n.Ino]
-		inUse := history.resting == 0 && history.age >= max(missingLooks, s.b.looksToMove(n.Dir))
+		// A few requests a second are enough to miss a cache. They come unevenly, so short rests do not count.
+		inUse := history.resting < looks && s.b.look-history.first+1 >= max(missingLooks, s.b.looksToMove(n.Dir))
 		matters := n.Names >= from.Capacity/64
 		if len(targets) == 0 || !inUse || !matters || n.stays != "" || n.planned || from.then-n.Load < 0.75*fair {
 			continue

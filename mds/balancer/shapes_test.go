@@ -146,3 +146,20 @@ func TestReadsMustLastAgainAfterAFailedMove(t *testing.T) {
 		t.Errorf("moved %q early, and %q in time", short(early), short(due))
 	}
 }
+
+func TestAnUnevenLightLoadMovesForTheCacheAndAnEndedOneStays(t *testing.T) {
+	b := New(Config{})
+	var moves []Move
+	for look, uneven := range [missingLooks]float64{.02, .01, .005, .02, .01} {
+		ended := .016 / float64(int(1)<<look)
+		ranks := report(t, fmt.Sprintf("0 .06 /a=.03,90000 /ended=%g,20000 /uneven=%g,20000\n1 0\n2 0", ended, uneven))
+		for i := range ranks {
+			ranks[i].Capacity = 30_000
+		}
+		ranks[0].Missing = true
+		moves = append(moves, b.Look(Time{Mono: int64(look) * 10e9}, ranks, "")...)
+	}
+	if got := short(moves); got != "/uneven>1" {
+		t.Errorf("moved %q", got)
+	}
+}
