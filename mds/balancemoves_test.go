@@ -121,3 +121,15 @@ func TestARankCachesWhatItWasGivenForItsMemory(t *testing.T) {
 		t.Errorf("the cache had %v, and has %v", before, after)
 	}
 }
+
+// The freeze budget grows with this delay, so a wrong one switches the budget off.
+func TestTheDelayOfARevokeIsMeasuredFromItsStart(t *testing.T) {
+	rk := newRanks(t, 1, 2)
+	u, v := rk.user(), rk.user()
+	f := u.create(root, "f")
+	rk.rest()
+	v.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}})
+	if delay := rk.w[0].r.migrator.Delay.Ns(); delay <= 0 || delay > 1e6 {
+		t.Errorf("a prompt answer gives a delay of %d ns", delay)
+	}
+}

@@ -81,9 +81,10 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 	if in.IsDir() && (before &^ retained).Has(caps.FileShared) && c.Leases.keepNames(s, in, m) {
 		retained |= caps.FileShared
 	}
+	revokedAt := rec.RevokedAt // the answer clears it
 	c.Revokes.answer(rec, m.Seq, retained)
 	if revoking && !rec.Revoking() {
-		c.Host.Answered(c.Env.Now - rec.RevokedAt)
+		c.Host.Answered(c.Env.Now - revokedAt)
 	}
 	if rec.Issued&(caps.FileWr|caps.FileBuffer) == 0 {
 		rec.MaxSize = 0 // the inode's next entry drops the range

@@ -233,6 +233,15 @@ func (t *Tracker) Rates() (all, changes float64) {
 	return t.perSecond(t.requests), t.perSecond(t.updates)
 }
 
+// RequestNs returns the rank's busy time for each request, or 0 if it has had none.
+func (t *Tracker) RequestNs(now int64) int64 {
+	busy, _ := t.Total(now)
+	if rate := t.perSecond(t.requests); rate > 0 {
+		return int64(1e9 * min(busy/rate, 1))
+	}
+	return 0
+}
+
 func (t *Tracker) idle(c *Counter) bool { return t.sum(c.own) < idleCost }
 
 // Idle reports whether a subtree has had no request for several half-lives.

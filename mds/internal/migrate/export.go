@@ -47,6 +47,8 @@ type export struct {
 	trimDue bool            // at the end of the step
 	trimTo  journal.Pos
 
+	slowness float64 // of the rank, before the export added to its work
+
 	reader  reader
 	pieces  pieces
 	precopy precopy
@@ -150,6 +152,7 @@ func (m *Migrator) Plan(q *request.Request, to wire.Rank, pin int32, options Opt
 			m.Host.StopDistributing(q.Ino)
 		}
 		x = &export{Migrator: m, q: q.Ref(), options: options, pin: pin}
+		x.slowness = slownessOf(m.Load.RequestNs(m.Env.Now))
 		x.Export = subtree.Export{Root: q.In, To: to, Req: q.ID()}
 		x.restart(0)
 		m.exports[q.Ino], m.byRoot = x, nil

@@ -99,6 +99,13 @@ func (x *export) lockDeadline() int64 {
 
 func (x *export) hasBudget() bool { return !x.options.Patient && x.Config.FreezeNs != 0 }
 
+// slownessOf returns the factor by which a rank stretches the budget, given its time for a request. A
+// rank that is short of CPU needs a move most, and would never finish one.
+func slownessOf(requestNs int64) float64 {
+	const usualNs, most = 400e3, 8
+	return min(max(float64(requestNs)/usualNs, 1), most)
+}
+
 // freezeDeadline returns when the freeze must end; 0: never. At a busy rank, the answers to revokes
 // wait in its queue, perhaps twice. That does not count, since all other requests wait as long.
 func (x *export) freezeDeadline() int64 {
@@ -106,7 +113,7 @@ func (x *export) freezeDeadline() int64 {
 	case !x.Root.Frozen:
 		return 0
 	case x.hasBudget():
-		return x.frozenAt + x.Config.FreezeNs + 2*x.queueNs
+		return x.frozenAt + int64(x.slowness*float64(x.Config.FreezeNs)) + 2*x.queueNs
 	case x.phase == Answered || x.lockDeadline() != 0:
 		return 0
 	}
