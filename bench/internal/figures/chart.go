@@ -36,10 +36,43 @@ text { font: 12px sans-serif; fill: #1f2328 }
 </style>
 `
 
-// chart draws the peers' rates as an SVG image.
+// panel is a group of bars with one scale.
+type panel struct {
+	title string
+	bars  []bar
+}
+
+// bar has only its text if its value is 0.
+type bar struct {
+	name, text string
+	value      float64
+	rival      bool
+}
+
+// chart draws the peers' rates. A peer with a fault gets that word in place of a bar.
 func chart(r results, rows []workload) string {
-	panelHeight := titleHeight + len(r.Peers)*barPitch + panelGap
-	panelRows := (len(rows) + chartColumns - 1) / chartColumns
+	var panels []panel
+	for _, w := range rows {
+		p := panel{title: w.title}
+		for _, peer := range r.Peers {
+			s := peer.Workloads[w.name]
+			b := bar{name: peer.Title, text: s.Fault, rival: peer.Rival}
+			if s.Fault == "" {
+				b.value = s.Rate
+				b.text = number(s.Rate, 3) + w.unit
+			}
+			p.bars = append(p.bars, b)
+		}
+		panels = append(panels, p)
+	}
+	note := fmt.Sprintf("Clients and servers share one machine with %d cores. Each workload has its own scale.", r.Machine.Cores)
+	return draw("Speed with three replicas: longer is faster", note, panels)
+}
+
+// draw makes an SVG image of panels that have equally many bars.
+func draw(heading, note string, panels []panel) string {
+	panelHeight := titleHeight + len(panels[0].bars)*barPitch + panelGap
+	panelRows := (len(panels) + chartColumns - 1) / chartColumns
 	width := 2*margin + chartColumns*panelWidth
 	height := headerHeight + panelRows*panelHeight + margin/2
 
@@ -47,40 +80,38 @@ func chart(r results, rows []workload) string {
 	fmt.Fprintf(&svg, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d">`+"\n", width, height)
 	svg.WriteString(chartStyle)
 	fmt.Fprintf(&svg, `<rect class="page" x="0.5" y="0.5" width="%d" height="%d" rx="6"/>`+"\n", width-1, height-1)
-	svg.WriteString(label("heading", margin, 28, "Speed with three replicas: longer is faster"))
-	svg.WriteString(label("note", margin, 46, fmt.Sprintf(
-		"Clients and servers share one machine with %d cores. Each workload has its own scale.", r.Machine.Cores)))
-	for i, w := range rows {
-		svg.WriteString(panel(r.Peers, w, margin+i%chartColumns*panelWidth, headerHeight+i/chartColumns*panelHeight))
+	svg.WriteString(label("heading", margin, 28, heading))
+	svg.WriteString(label("note", margin, 46, note))
+	for i, p := range panels {
+		svg.WriteString(p.draw(margin+i%chartColumns*panelWidth, headerHeight+i/chartColumns*panelHeight))
 	}
 	svg.WriteString("</svg>\n")
 	return svg.String()
 }
 
-// panel gives the fastest peer the longest bar. A peer with a fault gets that word in place of a bar.
-func panel(peers []peerResults, w workload, left, top int) string {
-	var fastest float64
-	for _, p := range peers {
-		fastest = max(fastest, p.Workloads[w.name].Rate)
+// draw gives the highest value the longest bar.
+func (p panel) draw(left, top int) string {
+	var highest float64
+	for _, b := range p.bars {
+		highest = max(highest, b.value)
 	}
-	svg := label("title", left, top+14, w.title)
-	for i, p := range peers {
-		s := p.Workloads[w.name]
+	svg := label("title", left, top+14, p.title)
+	for i, b := range p.bars {
 		x := left + nameWidth
 		y := top + titleHeight + i*barPitch
 		baseline := y + barHeight - 2
-		svg += label("name", left, baseline, p.Title)
-		if s.Fault != "" {
-			svg += label("value", x, baseline, s.Fault)
+		svg += label("name", left, baseline, b.name)
+		if b.value == 0 {
+			svg += label("value", x, baseline, b.text)
 			continue
 		}
 		class := "ours"
-		if p.Rival {
+		if b.rival {
 			class = "rival"
 		}
-		length := max(1, int(longestBar*s.Rate/fastest+0.5))
+		length := max(1, int(longestBar*b.value/highest+0.5))
 		svg += fmt.Sprintf(`<rect class="%s" x="%d" y="%d" width="%d" height="%d"/>`+"\n", class, x, y, length, barHeight)
-		svg += label("value", x+length+6, baseline, number(s.Rate, 3)+w.unit)
+		svg += label("value", x+length+6, baseline, b.text)
 	}
 	return svg
 }

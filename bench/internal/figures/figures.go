@@ -1,10 +1,11 @@
 // Package figures measures the figures that the manual publishes, and writes them into its pages.
 //
-//	bench compare ─────┐                    ┌─▶ README.md and its chart
-//	                   ├─▶ results.json ────┼─▶ docs/performance.md
-//	make fault-times ──┘                    └─▶ docs/reference/guarantees.md
+//	bench compare ─────┐                  ┌─▶ README.md and its chart
+//	                   ├─▶ peers.json ────┼─▶ docs/performance.md
+//	make fault-times ──┘                  └─▶ docs/reference/guarantees.md
+//	bench ranks ─────────▶ ranks.json ──────▶ docs/performance.md and its chart
 //
-// results.go lists the published workloads and faults, and pages.go the places where they appear.
+// results.go and ranks.go list what is published, and pages.go the places where it appears.
 // Only this file and measure.go run programs or touch files.
 package figures
 
@@ -14,20 +15,22 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/capstan-fs/capstan/bench/internal/rig"
 )
 
 var (
-	fullSize = sizes{Rounds: 3, Files: 2000, BigMiB: 128, LimitSeconds: 1, Trials: 5}
-	tinySize = sizes{Rounds: 1, Files: 20, BigMiB: 4, LimitSeconds: 0.5, Trials: 1}
+	fullSize = sizes{Rounds: 3, Files: 2000, BigMiB: 128, LimitSeconds: 1, Trials: 5, SettleSeconds: 20, SpanSeconds: 10}
+	tinySize = sizes{Rounds: 1, Files: 20, BigMiB: 4, LimitSeconds: 0.5, Trials: 1, SettleSeconds: 1, SpanSeconds: 1}
 )
 
 // Run is the sub-command figures.
 func Run() {
-	dir := flag.String("out", "/var/tmp/capstan-figures", "`directory` for the clusters and results.json")
+	dir := flag.String("out", "/var/tmp/capstan-figures", "`directory` for the clusters and the results")
 	tiny := flag.Bool("tiny", false, "try the command with tiny sizes, and write the pages under -out")
-	again := flag.Bool("again", false, "measure nothing, and write the pages from the last results.json")
+	again := flag.Bool("again", false, "measure nothing, and write the pages from the last results")
+	only := flag.String("only", "", "one `part` of the figures: peers or ranks")
 	rig.Parse()
 	out := rig.Get(filepath.Abs(*dir))
 	source := rig.Source()
@@ -35,30 +38,39 @@ func Run() {
 	if *tiny {
 		size, target = tinySize, out
 	}
-	for _, s := range sections { // a lost marker should not cost a whole run
-		rig.Get(s.replace(rig.Read(filepath.Join(source, s.page)), ""))
+	chosen := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return *only != "" && p.name != *only })
+	if len(chosen) == 0 {
+		rig.Failf("-only: there is no part %q; there are peers and ranks", *only)
+	}
+	for _, p := range chosen {
+		for _, s := range p.sections { // a lost marker should not cost a whole run
+			rig.Get(s.replace(rig.Read(filepath.Join(source, s.page)), ""))
+		}
 	}
 
-	saved := filepath.Join(out, "results.json")
-	if !*again {
-		data := rig.Get(json.MarshalIndent(measure(size, out), "", "\t"))
-		rig.Must(os.WriteFile(saved, data, 0o644))
+	for _, p := range chosen {
+		saved := filepath.Join(out, p.name+".json")
+		if !*again {
+			data := rig.Get(json.MarshalIndent(p.measure(size, out), "", "\t"))
+			rig.Must(os.WriteFile(saved, data, 0o644))
+		}
+		var r results
+		rig.Must(json.Unmarshal([]byte(rig.Read(saved)), &r))
+		if r.Sizes != size {
+			rig.Failf("%s is of a run with sizes %+v, not %+v", saved, r.Sizes, size)
+		}
+		p.publish(r, source, target)
+		source = target // the parts share a page
 	}
-	var r results
-	rig.Must(json.Unmarshal([]byte(rig.Read(saved)), &r))
-	if r.Sizes != size {
-		rig.Failf("%s is of a run with sizes %+v, not %+v", saved, r.Sizes, size)
-	}
-	publish(r, source, target)
 }
 
 // publish reads the pages under source, and writes them under target with the new figures.
-func publish(r results, source, target string) {
+func (p part) publish(r results, source, target string) {
 	pages := map[string]string{}
-	for _, s := range sections {
+	for _, s := range p.sections {
 		pages[s.page] = rig.Read(filepath.Join(source, s.page))
 	}
-	for name, text := range rig.Get(rewrite(r, pages)) {
+	for name, text := range rig.Get(p.rewrite(r, pages)) {
 		path := filepath.Join(target, name)
 		rig.Must(os.MkdirAll(filepath.Dir(path), 0o755))
 		rig.Must(os.WriteFile(path, []byte(text), 0o644))

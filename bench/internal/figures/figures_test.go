@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
+	"github.com/capstan-fs/capstan/bench/internal/ranks"
 )
 
 // example has a win, a loss, a draw, and a workload that the rival gets wrong.
@@ -123,20 +124,34 @@ func TestOnlyTheMarkedTextIsReplaced(t *testing.T) {
 	}
 }
 
+func TestRanksAreComparedWithOneOfTheSamePeer(t *testing.T) {
+	r := results{Ranks: []ranks.Result{
+		{Peer: "ceph", Load: "wide", Ranks: 1, Rate: 10},
+		{Peer: "capstan", Load: "wide", Ranks: 1, Rate: 100, CPUMicros: 50},
+		{Peer: "capstan", Load: "wide", Ranks: 4, Pinned: true, Rate: 400},
+		{Peer: "capstan", Load: "wide", Ranks: 8, Rate: 650, CPUMicros: 55},
+		{Peer: "ceph", Load: "wide", Ranks: 4, Rate: 12},
+	}}
+	wantText(t, steadyRankTable(r), "--:|\n| 240 directories (`wide`) | 100 | 4.0 |  |  | 6.5 | 1.1 |\n")
+	wantText(t, rankChart(r), ">4.0 times<", ">1.2 times<", ">not measured<")
+}
+
 func TestTheManualHasAPlaceForEverySection(t *testing.T) {
-	pages := map[string]string{}
-	for _, s := range sections {
-		text, err := os.ReadFile("../../../" + s.page)
+	for _, p := range parts {
+		pages := map[string]string{}
+		for _, s := range p.sections {
+			text, err := os.ReadFile("../../../" + s.page)
+			if err != nil {
+				t.Fatal(err)
+			}
+			pages[s.page] = string(text)
+		}
+		files, err := p.rewrite(example(), pages)
 		if err != nil {
 			t.Fatal(err)
 		}
-		pages[s.page] = string(text)
-	}
-	files, err := rewrite(example(), pages)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, s := range sections {
-		wantText(t, files[s.page], s.write(example()))
+		for _, s := range p.sections {
+			wantText(t, files[s.page], s.write(example()))
+		}
 	}
 }

@@ -2,6 +2,7 @@ package figures
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
+	"github.com/capstan-fs/capstan/bench/internal/ranks"
 	"github.com/capstan-fs/capstan/bench/internal/rig"
 )
 
@@ -24,18 +26,16 @@ type peer struct {
 
 func (p peer) isRival() bool { return p.versionCommand != nil }
 
-var peers = []peer{
-	{"capstan", "Capstan", nil},
-	{"capstan-tls", "Capstan, TLS", nil},
-	{"moosefs", "MooseFS", []string{"mfsmaster", "-v"}},
-	{"ceph", "CephFS", []string{"ceph-mds", "--version"}},
-}
+var (
+	capstan = peer{"capstan", "Capstan", nil}
+	ceph    = peer{"ceph", "CephFS", []string{"ceph-mds", "--version"}}
+	peers   = []peer{capstan, {"capstan-tls", "Capstan, TLS", nil}, {"moosefs", "MooseFS", []string{"mfsmaster", "-v"}}, ceph}
+)
 
-// measure runs the comparison and then the faults, so that neither disturbs the other.
-func measure(size sizes, out string) results {
-	r := results{Date: time.Now().UTC().Format(time.DateOnly), Machine: thisMachine(), Sizes: size}
-	var installed []peer
-	for _, p := range peers {
+// begin returns empty results, and those of the peers that can run here.
+func begin(size sizes, wanted ...peer) (r results, installed []peer) {
+	r = results{Date: time.Now().UTC().Format(time.DateOnly), Machine: thisMachine(), Sizes: size}
+	for _, p := range wanted {
 		if err := p.check(); err != nil {
 			fmt.Fprintf(os.Stderr, "leaving out %s: %v\n", p.title, err)
 			r.Missing = append(r.Missing, p.title)
@@ -43,9 +43,52 @@ func measure(size sizes, out string) results {
 		}
 		installed = append(installed, p)
 	}
+	return r, installed
+}
+
+// measurePeers runs the comparison and then the faults, so that neither disturbs the other.
+func measurePeers(size sizes, out string) results {
+	r, installed := begin(size, peers...)
 	r.Peers = compare(installed, size, out)
 	r.Pauses = rig.Get(parsePauses(faultTimes(size.Trials)))
 	return r
+}
+
+// rivalPatience is how many times as long the balancer of CephFS gets, since it looks only every 10 s.
+const rivalPatience = 3
+
+func measureRanks(size sizes, out string) results {
+	r, installed := begin(size, capstan, ceph)
+	run := func(dir string, p peer, loads []rankLoad, setups string, settleSeconds int) {
+		var only []string
+		for _, l := range loads {
+			only = append(only, l.name)
+		}
+		runAloud(rig.Self, "ranks", "-out", dir, "-peers", p.name, "-only", strings.Join(only, ","), "-runs", setups, "-rounds=1",
+			fmt.Sprintf("-settle=%ds", settleSeconds), fmt.Sprintf("-span=%ds", size.SpanSeconds), fmt.Sprint("-files=", size.Files))
+		var runs []ranks.Result
+		rig.Must(json.Unmarshal([]byte(rig.Read(ranks.ResultsFile(dir))), &runs))
+		r.Ranks = append(r.Ranks, runs...)
+	}
+	steady := rig.Lineup{Out: out + "/steady"}
+	run(steady.Out, capstan, steadyLoads, "1,4pin,4,8pin,8", size.SettleSeconds)
+	run(out+"/other", capstan, otherLoads, "4,1,8", size.SettleSeconds)
+	for _, p := range installed {
+		r.Peers = append(r.Peers, p.describe(steady.File(0, ".bin")))
+		if p.isRival() {
+			run(out+"/"+p.name, p, rivalLoads(), "1,4pin,4", rivalPatience*size.SettleSeconds)
+		}
+	}
+	return r
+}
+
+// describe asks a rival for its version, or else the binary of the working tree.
+func (p peer) describe(binary string) peerResults {
+	command := p.versionCommand
+	if !p.isRival() {
+		command = []string{binary, "version"}
+	}
+	return peerResults{Title: p.title, Version: find(`(\d+\.\d+\.\d+)`, rig.Run(command...)), Rival: p.isRival()}
 }
 
 func (p peer) check() error {
@@ -70,22 +113,15 @@ func compare(installed []peer, size sizes, out string) (all []peerResults) {
 		fmt.Sprint("-rounds=", size.Rounds), fmt.Sprint("-n=", size.Files), fmt.Sprint("-big=", size.BigMiB),
 		fmt.Sprintf("-cap=%gs", size.LimitSeconds))
 	for i, p := range installed {
-		command := p.versionCommand
-		if !p.isRival() {
-			command = []string{lineup.File(i, ".bin"), "version"}
-		}
 		summaries := rig.Get(fsbench.Summarize(lineup.File(i, ".json")))
 		for name, s := range summaries {
 			if s.Fault != "" && !p.isRival() {
 				rig.Failf("%s, %s: %s", p.title, name, s.Fault)
 			}
 		}
-		all = append(all, peerResults{
-			Title:     p.title,
-			Version:   find(`(\d+\.\d+\.\d+)`, rig.Run(command...)),
-			Rival:     p.isRival(),
-			Workloads: summaries,
-		})
+		result := p.describe(lineup.File(i, ".bin"))
+		result.Workloads = summaries
+		all = append(all, result)
 	}
 	return all
 }

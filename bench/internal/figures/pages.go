@@ -5,7 +5,21 @@ import (
 	"strings"
 )
 
-const chartFile = "docs/performance.svg"
+// part is a group of figures that are measured and published together.
+type part struct {
+	name      string
+	measure   func(size sizes, out string) results
+	sections  []section
+	chartFile string
+	chart     func(results) string
+}
+
+var parts = []part{
+	{"peers", measurePeers, peerSections, "docs/performance.svg", func(r results) string {
+		return chart(r, workloadsWhere(func(w workload) bool { return w.charted }))
+	}},
+	{"ranks", measureRanks, rankSections, "docs/ranks.svg", rankChart},
+}
 
 // section is the generated text between the lines <!-- figures: NAME --> and <!-- end --> of a page.
 type section struct {
@@ -14,7 +28,7 @@ type section struct {
 	write func(results) string
 }
 
-var sections = []section{
+var peerSections = []section{
 	{"README.md", "headline", headline},
 	{"docs/reference/guarantees.md", "pauses", pauseTable},
 	{"docs/performance.md", "conditions", conditions},
@@ -23,6 +37,13 @@ var sections = []section{
 	{"docs/performance.md", "tails", func(r results) string {
 		return comparison(r, workloadsWhere(func(w workload) bool { return w.tail }), p99Millis)
 	}},
+}
+
+var rankSections = []section{
+	{"docs/performance.md", "rank conditions", rankConditions},
+	{"docs/performance.md", "steady loads", steadyRankTable},
+	{"docs/performance.md", "ranks of CephFS", rivalRankTable},
+	{"docs/performance.md", "other loads", otherRankTable},
 }
 
 // replace returns the page with a new body in the section.
@@ -42,11 +63,9 @@ func (s section) replace(page, body string) (string, error) {
 }
 
 // rewrite returns the new text of every file, given the present text of the sections' pages.
-func rewrite(r results, pages map[string]string) (map[string]string, error) {
-	files := map[string]string{
-		chartFile: chart(r, workloadsWhere(func(w workload) bool { return w.charted })),
-	}
-	for _, s := range sections {
+func (p part) rewrite(r results, pages map[string]string) (map[string]string, error) {
+	files := map[string]string{p.chartFile: p.chart(r)}
+	for _, s := range p.sections {
 		text, begun := files[s.page]
 		if !begun {
 			text = pages[s.page]

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
+	"github.com/capstan-fs/capstan/bench/internal/ranks"
 )
 
 // results is all that one run has measured. The pages and the chart are functions of it.
@@ -14,6 +15,7 @@ type results struct {
 	Peers   []peerResults // Capstan without TLS is the first
 	Missing []string      // titles of the peers that are not installed
 	Pauses  map[string]pause
+	Ranks   []ranks.Result
 }
 
 type machine struct {
@@ -29,6 +31,8 @@ type sizes struct {
 	BigMiB       int
 	LimitSeconds float64 // of a workload
 	Trials       int     // of each fault
+
+	SettleSeconds, SpanSeconds int // of bench ranks
 }
 
 type peerResults struct {

@@ -90,8 +90,8 @@ func pauseTable(r results) string {
 	return text
 }
 
-// conditions lists what was measured, where, and how steady the machine was.
-func conditions(r results) string {
+// setting says what was measured, when and where.
+func setting(r results) string {
 	var versions []string
 	for _, p := range append([]peerResults{r.capstan()}, r.rivals()...) {
 		versions = append(versions, p.Title+" "+p.Version)
@@ -100,8 +100,13 @@ func conditions(r results) string {
 	for _, title := range r.Missing {
 		text += fmt.Sprintf("- %s was not installed, and is left out.\n", title)
 	}
-	text += fmt.Sprintf("- The machine has %d cores (%s) and runs Linux %s.\n",
+	return text + fmt.Sprintf("- The machine has %d cores (%s) and runs Linux %s.\n",
 		r.Machine.Cores, r.Machine.Processor, r.Machine.Kernel)
+}
+
+// conditions adds the sizes, and how steady the machine was.
+func conditions(r results) string {
+	text := setting(r)
 	text += fmt.Sprintf("- A workload has up to %d files for each worker, or one of %d MiB, and starts no call after %g s.\n",
 		r.Sizes.Files, r.Sizes.BigMiB, r.Sizes.LimitSeconds)
 	spreads := r.spreads()
