@@ -65,14 +65,14 @@ func measureRanks(size sizes, out string) results {
 			only = append(only, l.name)
 		}
 		runAloud(rig.Self, "ranks", "-out", dir, "-peers", p.name, "-only", strings.Join(only, ","), "-runs", setups, "-rounds=1",
-			fmt.Sprintf("-settle=%ds", settleSeconds), fmt.Sprintf("-span=%ds", size.SpanSeconds), fmt.Sprint("-files=", size.Files))
+			fmt.Sprintf("-settle=%ds", settleSeconds), fmt.Sprintf("-span=%ds", size.SpanSeconds),
+			fmt.Sprint("-reuse=", p.isRival())) // its start takes a minute
 		var runs []ranks.Result
 		rig.Must(json.Unmarshal([]byte(rig.Read(ranks.ResultsFile(dir))), &runs))
 		r.Ranks = append(r.Ranks, runs...)
 	}
 	steady := rig.Lineup{Out: out + "/steady"}
 	run(steady.Out, capstan, steadyLoads, "1,4pin,4,8pin,8", size.SettleSeconds)
-	run(out+"/other", capstan, otherLoads, "4,1,8", size.SettleSeconds)
 	for _, p := range installed {
 		r.Peers = append(r.Peers, p.describe(steady.File(0, ".bin")))
 		if p.isRival() {

@@ -43,7 +43,6 @@ var rankSections = []section{
 	{"docs/performance.md", "rank conditions", rankConditions},
 	{"docs/performance.md", "steady loads", steadyRankTable},
 	{"docs/performance.md", "ranks of CephFS", rivalRankTable},
-	{"docs/performance.md", "other loads", otherRankTable},
 }
 
 // replace returns the page with a new body in the section.

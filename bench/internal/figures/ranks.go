@@ -22,17 +22,6 @@ var steadyLoads = []rankLoad{
 	{"untar", "untar and rm -r", true},
 }
 
-// otherLoads are measured from their start, so the cost of each move counts.
-var otherLoads = []rankLoad{
-	{name: "jobs", title: "Jobs of 6 s"},
-	{name: "moving", title: "A hot spot that moves every 12 s"},
-	{name: "rename", title: "Renames between directories"},
-	{name: "link", title: "Links between directories"},
-	{name: "imports", title: "All clients read one software tree"},
-	{name: "flat", title: "All clients read in one directory"},
-	{name: "scan", title: "Each client scans its own trees"},
-}
-
 func rivalLoads() []rankLoad {
 	return slices.DeleteFunc(slices.Clone(steadyLoads), func(l rankLoad) bool { return !l.rival })
 }
@@ -65,7 +54,6 @@ func (r results) rankRun(l rankLoad, s rankSetup) ranks.Result {
 type rankMetric func(ranks.Result) float64
 
 func settledRate(r ranks.Result) float64 { return r.Rate }
-func wholeRate(r ranks.Result) float64   { return r.WholeRate }
 func rankCPU(r ranks.Result) float64     { return r.CPUMicros }
 
 // timesOneRank divides a figure by that of the same peer on one rank.
@@ -78,7 +66,7 @@ func (r results) timesOneRank(l rankLoad, s rankSetup, m rankMetric) (value floa
 }
 
 // rankTable has the rate on one rank, the multiples of it, and the balancer's CPU time on the most ranks.
-func rankTable(r results, loads []rankLoad, m rankMetric, setups ...rankSetup) string {
+func rankTable(r results, loads []rankLoad, setups ...rankSetup) string {
 	most := setups[len(setups)-1]
 	titles := []string{"load", "1 rank, a second"}
 	for _, s := range setups {
@@ -90,9 +78,9 @@ func rankTable(r results, loads []rankLoad, m rankMetric, setups ...rankSetup) s
 		if one.Ranks == 0 {
 			continue
 		}
-		cells := []string{fmt.Sprintf("%s (`%s`)", l.title, l.name), number(m(one), 2)}
+		cells := []string{fmt.Sprintf("%s (`%s`)", l.title, l.name), number(one.Rate, 2)}
 		for _, s := range setups {
-			cells = append(cells, ratioCell(r.timesOneRank(l, s, m)))
+			cells = append(cells, ratioCell(r.timesOneRank(l, s, settledRate)))
 		}
 		text += tableRow(append(cells, ratioCell(r.timesOneRank(l, most, rankCPU)))...)
 	}
@@ -100,20 +88,16 @@ func rankTable(r results, loads []rankLoad, m rankMetric, setups ...rankSetup) s
 }
 
 func steadyRankTable(r results) string {
-	return rankTable(r, steadyLoads, settledRate, rankSetup{"capstan", 4, true}, rankSetup{"capstan", 4, false},
+	return rankTable(r, steadyLoads, rankSetup{"capstan", 4, true}, rankSetup{"capstan", 4, false},
 		rankSetup{"capstan", 8, true}, rankSetup{"capstan", 8, false})
 }
 
-func otherRankTable(r results) string {
-	return rankTable(r, otherLoads, wholeRate, rankSetup{"capstan", 4, false}, rankSetup{"capstan", 8, false})
-}
-
 func rivalRankTable(r results) string {
-	return rankTable(r, rivalLoads(), settledRate, rankSetup{"ceph", 4, true}, rankSetup{"ceph", 4, false})
+	return rankTable(r, rivalLoads(), rankSetup{"ceph", 4, true}, rankSetup{"ceph", 4, false})
 }
 
 func rankConditions(r results) string {
-	return setting(r) + fmt.Sprintf("- Each figure is one run. A steady load is measured for %d s, after %d s for Capstan's balancer\n"+
+	return setting(r) + fmt.Sprintf("- Each figure is one run. A load is measured for %d s, after %d s for Capstan's balancer\n"+
 		"  and %d s for that of CephFS.\n", r.Sizes.SpanSeconds, r.Sizes.SettleSeconds, rivalPatience*r.Sizes.SettleSeconds)
 }
 

@@ -45,7 +45,7 @@ func startCluster(c config, p rig.Peer, s setup) *cluster {
 	}
 	cl.remount(names...)
 	before := cl.sample(&progress{})
-	time.Sleep(rest)
+	time.Sleep(warmUp)
 	after := cl.sample(&progress{})
 	cl.idleCPU = (after.cpu - before.cpu).Seconds() / after.at.Sub(before.at).Seconds()
 	return cl

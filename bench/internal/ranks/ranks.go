@@ -59,6 +59,7 @@ func Run() {
 	files := rig.Count("files", 2000, "files of the load flat")
 	flag.DurationVar(&c.settle, "settle", 20*time.Second, "`time` that the balancer gets")
 	flag.DurationVar(&c.span, "span", 8*time.Second, "`time` that is measured after that")
+	reuse := flag.Bool("reuse", false, "run all loads on one cluster, where moves also pay for what earlier loads have left")
 	lineup := rig.SetupLineup("capstan")
 	c.clients, c.percent, c.files = *clients, *percent, *files
 	chosen := chooseLoads(rig.List(*only))
@@ -67,10 +68,16 @@ func Run() {
 		setups = append(setups, parseSetup(text))
 	}
 
+	perCluster := 1
+	if *reuse {
+		perCluster = len(loads)
+	}
 	var results []Result
 	lineup.Alternate(func(i int, p rig.Peer) {
 		for _, s := range setups {
-			rig.Scope(func() { results = append(results, c.measure(lineup.Names[i], p, s, chosen)...) })
+			for some := range slices.Chunk(chosen, perCluster) {
+				rig.Scope(func() { results = append(results, c.measure(lineup.Names[i], p, s, some)...) })
+			}
 		}
 	})
 	rig.Must(os.WriteFile(ResultsFile(lineup.Out), rig.Get(json.Marshal(medians(results))), 0o644))
