@@ -76,7 +76,7 @@ func measureRanks(size sizes, out string) results {
 	for _, p := range installed {
 		r.Peers = append(r.Peers, p.describe(steady.File(0, ".bin")))
 		if p.isRival() {
-			run(out+"/"+p.name, p, rivalLoads(), "1,4pin,4", rivalPatience*size.SettleSeconds)
+			run(out+"/"+p.name, p, rivalLoads(), "1,4", rivalPatience*size.SettleSeconds)
 		}
 	}
 	return r

@@ -93,7 +93,7 @@ func steadyRankTable(r results) string {
 }
 
 func rivalRankTable(r results) string {
-	return rankTable(r, rivalLoads(), rankSetup{"ceph", 4, true}, rankSetup{"ceph", 4, false})
+	return rankTable(r, rivalLoads(), rankSetup{"ceph", 4, false})
 }
 
 func rankConditions(r results) string {
@@ -110,7 +110,6 @@ func rankChart(r results) string {
 		{"Capstan", rankSetup{"capstan", 4, false}},
 		{"Capstan, pins", rankSetup{"capstan", 4, true}},
 		{"CephFS", rankSetup{"ceph", 4, false}},
-		{"CephFS, pins", rankSetup{"ceph", 4, true}},
 	}
 	var panels []panel
 	for _, l := range rivalLoads() {
