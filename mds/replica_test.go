@@ -125,8 +125,8 @@ func TestARankKnowsWhatIsAbove(t *testing.T) {
 	b := u.mkdir(a, "b")
 	c := u.mkdir(b, "c")
 	d := u.mkdir(c, "d")
-	for dir, to := range map[wire.Ino]int{b: 1, d: 2} {
-		if rep := u.pin(dir, to); rep.Errno != 0 {
+	for i, dir := range []wire.Ino{b, d} {
+		if rep := u.pin(dir, i+1); rep.Errno != 0 {
 			t.Fatalf("pin: errno %d", rep.Errno)
 		}
 	}
