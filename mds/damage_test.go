@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -49,4 +51,40 @@ func TestAFrozenDirectoryIsPreservedAfterItsMigration(t *testing.T) {
 	}
 	rk.lose = nil
 	w.until("the end of the freeze", func() bool { return !w.r.Damage().Preserving })
+}
+
+func TestAReplayedCreateWaitsForTheRetryOfItsDirectory(t *testing.T) {
+	for _, repaired := range []bool{true, false} {
+		w := newWorld(t, 1)
+		c := w.client()
+		dir := c.mkdir(root, "d")
+		c.create(dir, "old")
+		for range 40 { // until the journal is trimmed
+			c.must(&wire.Request{Op: wire.OpSetxattr, Ino: root, Xname: "user.filler", Xval: make([]byte, 1000)})
+			w.quiet()
+		}
+		w.hold = true
+		tid := c.ask(&wire.Request{Op: wire.OpCreate, Ino: dir, Name: "new", Mode: 0o644})
+		c.wait(tid)
+		w.writes, w.hold = nil, false
+		w.crash()
+		id := wire.ObjectID{Pool: 1, Name: DirObjectName(dir)}
+		object := w.store[id]
+		delete(w.store, id)
+
+		w.nextLife()
+		w.until("reconnect", func() bool { return w.r.State() == clustermap.RankReconnect })
+		c.reconnect()
+		w.until("client replay", func() bool { return w.r.State() >= clustermap.RankClientReplay })
+		w.quiet()
+		want := errno.EIO
+		if repaired {
+			w.store[id], want = object, errno.OK
+		}
+		w.until("the end of recovery", func() bool { return w.r.State() == clustermap.RankActive })
+		w.quiet()
+		if got := c.replies[tid]; errno.Code(got.Errno) != want || got.Early {
+			t.Errorf("repaired %v: the replayed create gets %+v, want errno %d", repaired, got, want)
+		}
+	}
 }

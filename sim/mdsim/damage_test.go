@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// The seeds are fixed, because about one in a hundred ends in a state that damage may leave, but that
-// the checkers reject: a replayed request that got EIO, or old entries in the object of a removed directory
-// whose purge has failed.
+// The seeds are fixed, because a few end in a state that lasting damage may leave, but that the checkers
+// reject: old entries in the object of a removed directory whose purge has failed, or a replayed request
+// for which every retry has failed.
 func TestNoErrorOfAnObjectStopsARank(t *testing.T) {
 	played, errors := 0, 0
 	for seed := uint64(1); seed <= number(t, "CAPSTAN_DAMAGE_SEEDS", 60); seed++ {

@@ -46,6 +46,8 @@ type Record struct {
 const (
 	// RoundNs is the time between two rounds of retries and of checks for stuck waits.
 	RoundNs = 1e9
+	// GraceNs is long enough for three retries.
+	GraceNs = 8 * RoundNs
 	// maxPause is the most rounds between two attempts.
 	maxPause = 10
 	// maxEntries limits the failed entries of one dirfrag. Beyond it, all its unread entries count as failed.
@@ -72,6 +74,7 @@ type Ledger struct {
 	waits    map[uint64]wait
 	lastWait uint64
 	news     bool
+	graceEnd int64 // 0 until Grace is called, and again once nothing fails
 }
 
 // Note records a failure, and reports whether it is new. A later round calls retry, which must lead to
@@ -101,6 +104,9 @@ func (l *Ledger) Clear(key Key) {
 		return
 	}
 	delete(l.failures, key)
+	if l.Empty() {
+		l.graceEnd = 0
+	}
 	if key.Part != Entry {
 		return
 	}
@@ -112,6 +118,13 @@ func (l *Ledger) Clear(key Key) {
 
 // Empty reports whether nothing has failed.
 func (l *Ledger) Empty() bool { return len(l.failures) == 0 }
+
+// Grace reports whether it is still worth waiting for retries. The first call starts one period for all
+// callers, so that lasting damage delays a recovery only once, however many requests it affects.
+func (l *Ledger) Grace(now int64) bool {
+	l.graceEnd = cmp.Or(l.graceEnd, now+GraceNs)
+	return now < l.graceEnd
+}
 
 // Has reports whether a part of an inode, other than an Entry, has failed.
 func (l *Ledger) Has(ino wire.Ino, part Part) bool {

@@ -9,8 +9,14 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 )
 
-// Refuses reports whether the request must fail with EIO, given that it would wait for a repair.
-func (q *Request) Refuses(needsRepair bool) bool { return needsRepair && !q.MustSucceed }
+// Refuses reports whether the request must fail with EIO, given that it would wait for a repair. An
+// update that its program has seen succeed would be lost, so it first waits for a few retries.
+func (q *Request) Refuses(needsRepair bool) bool {
+	if !needsRepair || q.MustSucceed {
+		return false
+	}
+	return !q.Acknowledged() || !q.p.Env.Damage.Grace(q.p.Env.Now)
+}
 
 // pinSound is PinInode, but refuses a file whose data the rank has failed to change. That file is
 // locked until a retry succeeds.
