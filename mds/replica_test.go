@@ -119,17 +119,24 @@ func TestReplicasOfALifeThatTheMapDoesNotHave(t *testing.T) {
 
 // A rank knows where its directories are, whatever other ranks do above them.
 func TestARankKnowsWhatIsAbove(t *testing.T) {
+	t.Run("outer pin first", func(t *testing.T) { followAncestors(t, 1, 2) })
+	t.Run("inner pin first", func(t *testing.T) { followAncestors(t, 2, 1) })
+}
+
+func followAncestors(t *testing.T, pinOrder ...int) {
 	rk := newRanks(t, 1, 3)
 	u := rk.user()
 	a := u.mkdir(root, "a")
 	b := u.mkdir(a, "b")
 	c := u.mkdir(b, "c")
 	d := u.mkdir(c, "d")
-	for i, dir := range []wire.Ino{b, d} {
-		if rep := u.pin(dir, i+1); rep.Errno != 0 {
+	dirOf := map[int]wire.Ino{1: b, 2: d}
+	for _, rank := range pinOrder {
+		if rep := u.pin(dirOf[rank], rank); rep.Errno != 0 {
 			t.Fatalf("pin: errno %d", rep.Errno)
 		}
 	}
+	rk.lookAbove() // a discovery that meets an import in progress is repeated after RetryNs
 	is := func(path string) {
 		t.Helper()
 		rk.mustKnowAbove()
