@@ -98,6 +98,7 @@ type inFlight struct {
 	reads            map[wire.Tid]*Call // requests that change nothing
 	kept             []*Entry           // by tid
 	async            int                // of kept
+	window           asyncWindow
 	safer            op.Event
 }
 
@@ -133,6 +134,7 @@ func (s *Session) drop(entries ...*Entry) {
 		e.dropped = true
 		if e.Call != nil && e.Call.Async {
 			s.async--
+			s.asyncEnded(e.Tid)
 		}
 	}
 	for len(s.kept) > 0 && s.kept[0].dropped {
@@ -191,7 +193,12 @@ func (s *Session) start(cl *Call) {
 		p.Stage = stage
 	}
 	r.Oldest = s.oldest()
+	now := s.env.Now()
+	if r.PID != 0 { // else it is the mount's own
+		s.window.noteUser(r.UID, now)
+	}
 	if cl.Async {
+		s.window.sent(r.Tid, now)
 		s.async++
 		urgent = s.lingering.Add(1) >= asyncBatch
 		s.flushSoon()
@@ -256,6 +263,9 @@ func (s *Session) answered(m *wire.Reply, early bool) (*Call, *Entry) {
 		cl := s.reads[m.Tid]
 		delete(s.reads, m.Tid)
 		return cl, nil
+	}
+	if e.Call.Async {
+		s.asyncEnded(e.Tid)
 	}
 	if early && !e.Early {
 		s.turns++
@@ -339,10 +349,18 @@ func (s *Session) AwaitSafe(o *op.Op, upTo wire.Tid) (err error) {
 func (s *Session) AsyncFull() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.async < maxUnsafeAsync {
+	if s.async < maxUnsafeAsync && !s.window.full() {
 		return nil
 	}
 	return s.safer.Next()
+}
+
+// asyncEnded needs mu.
+func (s *Session) asyncEnded(tid wire.Tid) {
+	if len(s.window.unanswered) > 0 {
+		s.window.answered(tid, s.env.Now())
+		s.safer.Wake()
+	}
 }
 
 // HurryJournal tells the rank that somebody waits for durability, so that it stops gathering entries

@@ -38,6 +38,7 @@ func (s *Session) setLink(l Link) (old Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, s.link, s.queue, s.urgent = s.link, l, nil, false
+	s.window.newLink()
 	return old
 }
 
