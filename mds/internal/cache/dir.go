@@ -149,3 +149,10 @@ func (c *Cache) CreateDir(in *Inode) {
 	}
 	c.ImportDir(in, h).unborn = true
 }
+
+// NeverFilled reports whether in is a cached directory that has had no entry yet. Its first header has
+// version 1, and each record of an entry raises that.
+func (in *Inode) NeverFilled() bool {
+	d := in.dir
+	return d != nil && d.complete && d.Header.Version == 1 && d.Header.Entries == 0 && !in.IsFrag()
+}

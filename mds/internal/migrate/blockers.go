@@ -35,6 +35,8 @@ func (m *Migrator) Blockers(q *request.Request, users Users) []waits.Blocker {
 		return request.State[awaited](q).on
 	case x != nil:
 		return x.blockers(users)
+	case q.Reason == request.WaitExport && m.exports[q.Ino] != nil:
+		return m.exports[q.Ino].asBlocker()
 	case q.Reason == request.WaitExport:
 		for _, ino := range []wire.Ino{q.Ino, q.NewDir, q.Other} {
 			if frozen := m.Subtrees.FrozenBy(m.Cache.Inode(ino)); frozen != nil {
@@ -68,7 +70,7 @@ func (x *export) asBlocker() []waits.Blocker {
 	}
 	return []waits.Blocker{{Kind: "request", Client: q.Session.Instance.String(), Host: q.Session.Mount(),
 		Tid: uint64(q.Tid), Ino: q.Ino.String(), SinceMs: (x.Env.Now - q.Began()) / 1e6,
-		Text: fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", q, x.Initiator(q.Request), x.path, x.To, q.Reason)}}
+		Text: fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", q, x.Initiator(q.Request), x.Ancestors.Path(x.Root), x.To, q.Reason)}}
 }
 
 func (x *export) blockers(users Users) (list []waits.Blocker) {

@@ -47,6 +47,9 @@ type export struct {
 	trimDue bool            // at the end of the step
 	trimTo  journal.Pos
 
+	alone          bool         // only the root is flushed; see unfilled.go
+	earlierFlushes []*cache.Dir // that it then waits for
+
 	slowness float64 // of the rank, before the export added to its work
 
 	reader  reader

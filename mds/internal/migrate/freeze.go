@@ -170,8 +170,8 @@ func (x *export) idle(in *cache.Inode) bool {
 }
 
 // quiesce returns the subtree's inodes once they are unused, flushed and gone from the journal. A
-// replay would otherwise flush over the importer's changes. An empty directory needs this too: its
-// object and the index may still have former entries.
+// replay would otherwise flush over the importer's changes. An empty directory needs this too if it has
+// had entries: its object and the index may still have them.
 func (x *export) quiesce() ([]*cache.Inode, errno.Code) {
 	if x.phase == Draining {
 		if !x.drained() {
@@ -201,7 +201,7 @@ func (x *export) quiesce() ([]*cache.Inode, errno.Code) {
 		dirty = dirty || d != nil && d.Dirty() || in.RstatDirty && in != x.Root
 	}
 	switch {
-	case dirty && x.phase > Ready:
+	case dirty && x.phase > Ready, x.alone && !x.Root.NeverFilled():
 		return nil, errno.EBUSY
 	case dirty: // for example by the recovery of a file's size
 		x.phase, x.busy = Draining, inodes

@@ -72,7 +72,11 @@ func (x *export) canAdvance() bool {
 // ArmTimers sets the deadlines at the end of a step.
 func (m *Migrator) ArmTimers() {
 	for _, x := range m.sorted() {
-		m.Env.Timers.Set(&x.timer, x.deadline())
+		at := x.deadline()
+		if x.phase < Draining && x.options.Deadline > m.Env.Now {
+			at = timer.Earliest(at, x.options.Deadline)
+		}
+		m.Env.Timers.Set(&x.timer, at)
 	}
 	if len(m.callbacks) > 0 {
 		m.Env.StepSoon()
@@ -128,10 +132,17 @@ func (m *Migrator) Trim() {
 		if !x.trimDue && (x.phase == Flushing || x.phase == Trimming || x.phase == Recalling && x.Log.Start() < x.trimTo) {
 			m.Log.ExpireSoon() // the new segment may be durable by now
 		}
+		if x.alone && x.phase == Trimming {
+			m.Cache.Flush(x.Root.Dir()) // a snapshot may have held it back
+		}
 		if !x.trimDue || !x.q.Alive() {
 			continue
 		}
 		x.trimDue = false
+		if x.flushAlone() {
+			m.Env.StepSoon() // there may be nothing to wait for
+			continue
+		}
 		m.Stats.PropagateAll()
 		switch {
 		case x.phase <= Flushing:
@@ -154,4 +165,6 @@ func (m *Migrator) trim() journal.Pos {
 	return m.Log.LastSegment()
 }
 
-func (x *export) trimmed() bool { return !x.trimDue && x.Log.Start() >= x.trimTo }
+func (x *export) trimmed() bool {
+	return !x.trimDue && x.Log.Start() >= x.trimTo && (!x.alone || x.flushedAlone())
+}
