@@ -23,7 +23,7 @@
 // A directory moves only if all of these hold (tree.go):
 //
 //   - Every rank has been active for three intervals, and its own has exceeded `mds_balance_min_load`
-//     for as long.
+//     for as long, and has at least half the load of the busiest.
 //   - The plan relieves that rank by `mds_balance_min_gain`.
 //   - It has been in use for three intervals, and for as long as its move will take. It needs 15 if
 //     a load near it has ended soon after a move, and 30 to 600 by its size if it is only read.

@@ -40,9 +40,9 @@ func (b *Balancer) measure(p *Plan, ranks []Rank) (e effect) {
 		for j := range ranks {
 			r := &ranks[j]
 			if m.Over != nil {
-				e.parts += b.loadOf(r, m.Path)
+				e.parts += b.loadOf(p, r, m.Path)
 			} else if d := r.dir(m.Ino); r.Rank == m.To && d != nil {
-				e.there += b.ongoing(d)
+				e.there += b.ongoing(p, d)
 				was[m.To] -= d.Load
 				was[m.From] += d.Load
 			}
@@ -56,18 +56,18 @@ func (b *Balancer) measure(p *Plan, ranks []Rank) (e effect) {
 
 // ongoing is the load of a directory, or 0 if that is only fading. The ranks do less when a job has
 // ended, which is no fault of the plan that moved it.
-func (b *Balancer) ongoing(d *Dir) float64 {
-	if b.seen[d.Ino].resting > 0 {
+func (b *Balancer) ongoing(p *Plan, d *Dir) float64 {
+	if b.seen[d.Ino].resting > 0 || p.byUpdates && mostlyRead(d) { // a job that has ended still returns caps
 		return 0
 	}
 	return d.Load
 }
 
 // loadOf is what a directory gives a rank to do: parts of it are reported as what they are parts of.
-func (b *Balancer) loadOf(r *Rank, path string) (sum float64) {
+func (b *Balancer) loadOf(p *Plan, r *Rank, path string) (sum float64) {
 	for i := range r.Dirs {
 		if r.Dirs[i].Path == path {
-			sum += b.ongoing(&r.Dirs[i])
+			sum += b.ongoing(p, &r.Dirs[i])
 		}
 	}
 	return sum

@@ -68,11 +68,12 @@ const full = 0.6
 
 // deal is a plan being made.
 type deal struct {
-	b     *Balancer
-	mono  int64
-	trees []*tree
-	mean  float64
-	p     *Plan
+	b       *Balancer
+	mono    int64
+	trees   []*tree
+	mean    float64
+	busiest float64 // load, before the plan
+	p       *Plan
 }
 
 func (b *Balancer) newDeal(mono int64, ranks []Rank) *deal {
@@ -80,6 +81,7 @@ func (b *Balancer) newDeal(mono int64, ranks []Rank) *deal {
 	for i := range ranks {
 		s.trees = append(s.trees, b.treeOf(&ranks[i], mono))
 		s.mean += s.trees[i].then / float64(len(ranks))
+		s.busiest = max(s.busiest, s.trees[i].then)
 	}
 	return s
 }
@@ -180,6 +182,8 @@ func (s *deal) next(from, to *tree) (*node, string) {
 	case most-least < s.b.cfg.MinGain*most:
 		return nil, fmt.Sprintf("the load is even enough: the busiest rank, %d, works %s of the time and the idlest, %d, %s",
 			from.number, share(most), to.number, share(least))
+	case from.Load < s.busiest/2: // its plan would hold up one for the busiest rank
+		return nil, fmt.Sprintf("rank %d has less than half the load of the busiest", from.number)
 	case !s.steady(from):
 		return nil, fmt.Sprintf("rank %d has only just become busier than others", from.number)
 	}

@@ -163,3 +163,9 @@ func TestAnUnevenLightLoadMovesForTheCacheAndAnEndedOneStays(t *testing.T) {
 		t.Errorf("moved %q", got)
 	}
 }
+
+func TestASmallPlanDoesNotHoldUpTheBusiestRank(t *testing.T) {
+	if moves := play(t, New(Config{}), 0, looks, "0 1 /job=1,read\n1 .4 /a=.2 /b=.2\n2 0"); len(moves) > 0 {
+		t.Errorf("moved %q", short(moves))
+	}
+}

@@ -132,6 +132,7 @@ func (s *deal) crowdIn(t *tree, d *node) (c crowd, crowded bool) {
 	}
 	c.shares = d.Load / s.mean
 	c.why = "clients change very many subdirectories of " + d.Path
+	scattered += min(d.Own, scattered) // the lookups of those subdirectories go along too
 	return c, d.SeveralWriters && scattered > 0.6*d.Load && d.Load > t.Load/4 && !s.b.tooLarge(d.Dir)
 }
 

@@ -85,7 +85,8 @@ func (b *Balancer) treeOf(r *Rank, now int64) *tree {
 	return t
 }
 
-func mostlyRead(d *Dir) bool { return d.Reads > 0.85*d.Load }
+// mostlyRead is strict, because the lookups and caps around a create can cost five times the create itself.
+func mostlyRead(d *Dir) bool { return d.Reads > 0.95*d.Load }
 
 // readLooks is how long reads must last. Their clients will soon have cached all, unless a move takes
 // their caps, and they cannot cache while it runs. That of a large tree may take all its time, and
