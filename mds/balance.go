@@ -3,6 +3,8 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
+	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/rebalance"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -12,6 +14,12 @@ func (r *Rank) initBalancer() {
 		Watch: !r.cfg.Balance, Spread: r.cfg.BalanceNames}
 	r.balancer = rebalance.New(cfg, rebalance.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers, Load: r.heat,
 		Migrator: r.migrator, Pins: r.placer, Path: r.replicas.Ancestors.Path, Distribute: r.distributor.StartWith})
+	r.delegate.BeforeFilling = r.balancer.BeforeFilling
+	r.ops.Placement = struct {
+		*migrate.Migrator
+		*placement.Placer
+		*rebalance.Driver
+	}{r.migrator, r.placer, r.balancer}
 }
 
 // TurnBalancer turns it on or off until this life of the rank ends; false: another rank decides.
@@ -35,13 +43,14 @@ type BalanceState struct {
 // BalanceState is what is known of load, and what is done about it.
 func (r *Rank) BalanceState() BalanceState {
 	state, ranks := r.balancer.State()
+	state.Counts = r.balancer.Counts()
 	return BalanceState{r.cfg.Balance, state, ranks}
 }
 
 // Load is the part of a processor that requests take, and what the balancer did, at the rank that decides.
 func (r *Rank) Load() (load float64, did balancer.Counts) {
 	load, _ = r.heat.Total(r.env.Now)
-	return load, r.balancer.Planner.Counts()
+	return load, r.balancer.Counts()
 }
 
 // CacheUse returns the part of the cache's budget that is in use, and whether that is too small.

@@ -32,10 +32,6 @@ func (r *Rank) initMigration() {
 	r.evacuator = retire.New(r.locator, r.migrator)
 	r.initBalancer()
 	r.txns.Migrator, r.names.Dissolve = r.migrator, r.migrator.Dissolve
-	r.ops.Placement = struct {
-		*migrate.Migrator
-		*placement.Placer
-	}{r.migrator, r.placer}
 
 	pin := placement.SetPin{Placer: r.placer, Exporter: r.migrator}
 	r.ops.AddVxattr(placement.PinXattr, ops.Vxattr{Set: pin, Get: placement.ShowPin})

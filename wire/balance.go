@@ -26,6 +26,8 @@ type RankLoad struct {
 	Dirs     []DirLoad
 
 	Measures *RankMeasures `wire:"optional,5"`
+	// All is the load of each rank. Rank 0 sends this field alone, to the ranks that should place new directories.
+	All []uint64 `wire:"optional,5"`
 }
 
 // RankMeasures is the part of a report that ranks send since they measure their load.

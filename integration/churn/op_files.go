@@ -100,13 +100,33 @@ func (t *turn) adoptZeros(name string, call differ.Step) error {
 	return errors.Join(overwrite(filepath.Join(t.home.model, name), want), t.home.reload())
 }
 
+// maxDirs limits the directories of a home.
+const maxDirs = 6
+
 func mkdir(t *turn) error {
-	const maxDirs = 6
 	name, err := t.newName("d")
 	if err != nil || len(t.home.tree.Paths(filetree.Entry.IsDir)) >= maxDirs {
 		return errSkipped
 	}
 	return t.calls(differ.Step{Op: "mkdir", Path: name, Mode: 0o755})
+}
+
+// startJobs fills a new directory on each of two mounts, which a busy rank may place.
+func startJobs(t *turn) error {
+	name, err := t.newName("j")
+	if err != nil || len(t.home.tree.Paths(filetree.Entry.IsDir)) >= maxDirs {
+		return errSkipped
+	}
+	for i, job := range []*turn{t, t.as(t.uid, t.soundMount(t.mount))} {
+		dir := fmt.Sprintf("%s-%d", name, i)
+		if err := job.calls(differ.Step{Op: "mkdir", Path: dir, Mode: 0o755}); err != nil {
+			return err
+		}
+		if err := job.withFile(dir+"/"+t.unique("f"), unix.O_RDWR|unix.O_CREAT|unix.O_EXCL, t.pwrite(0, pageBytes)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func link(t *turn) error {
@@ -195,7 +215,7 @@ func migrate(t *turn) error {
 	if t.harm.Full {
 		return errSkipped
 	}
-	rank := fmt.Append(nil, t.rng.IntN(ranks))
+	rank := fmt.Append(nil, t.rng.IntN(ranks+1)-1) // -1 leaves the home to the balancer
 	_, err := t.succeed(differ.Step{Op: "setxattr", Path: t.inHome("."), Arg: "ceph.dir.pin", Value: rank})
 	return err
 }

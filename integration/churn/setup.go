@@ -81,7 +81,9 @@ func (w *world) makeHomes(local string) {
 		h := &home{uid: firstUID + i, thin: i == users-1}
 		h.model = filepath.Join(local, h.name())
 		c.Must(fmt.Sprintf("install -d -m 755 -o %d -g %[1]d mnt/%s %s", h.uid, h.dir(), h.model))
-		c.Must(fmt.Sprintf("setfattr -n ceph.dir.pin -v %d mnt/%s", i%ranks, h.dir()))
+		if i > 0 { // the first is left to the balancer
+			c.Must(fmt.Sprintf("setfattr -n ceph.dir.pin -v %d mnt/%s", i%ranks, h.dir()))
+		}
 		if h.thin {
 			c.Must(fmt.Sprintf("setfattr -n ceph.dir.layout.pool -v %s mnt/%s", thinPool, h.dir()))
 		}

@@ -74,6 +74,7 @@ type Counts struct {
 	Moves   uint64 `json:"moves"`
 	Refused uint64 `json:"refused"` // directories that could not go when they should
 	Undone  uint64 `json:"undone"`  // plans that were taken back
+	Placed  uint64 `json:"placed"`  // new directories that the reporting rank gave to others, without a plan
 }
 
 // held is a directory that stays for a while.
@@ -97,6 +98,9 @@ func (b *Balancer) Turn(on bool) {
 		b.phase, b.plan.Outcome = watching, "the balancer was turned off"
 	}
 }
+
+// On reports whether anything may be moved.
+func (b *Balancer) On() bool { return !b.cfg.Watch }
 
 // Look takes what all ranks say and returns what is to be moved now. blocked says why nothing may be, if so:
 // then ranks need not be complete. Each move's end is to be told with Ended.

@@ -114,6 +114,7 @@ var Defs = []Def{
 	d("mds_redirects_total", Counter, "mds", "Requests redirected to another rank."),
 	d("mds_load", Gauge, "mds", "Estimated request load; 1 is one CPU."),
 	d("mds_balance_moves_total", Counter, "mds", "Balancer migrations by outcome, counted at rank 0.", "state"),
+	d("mds_balance_placed_total", Counter, "mds", "New directories that a busy rank gave to other ranks."),
 	d("mds_balance_undone_total", Counter, "mds", "Balancer plans reverted."),
 	d("mds_handovers_total", Counter, "mds", "Subtree exports, completed or abandoned over mds_freeze_budget.", "state"),
 	d("mds_frozen_seconds_total", Counter, "mds", "Time subtrees spent frozen."),

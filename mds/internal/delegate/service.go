@@ -25,6 +25,9 @@ type Service struct {
 	Shared   func(d *cache.Dir, client uint64) bool // the function Shared, unless a bug is seeded
 	Off      bool                                   // nothing is delegated
 
+	// BeforeFilling parks a request if its directory is new, and goes to another rank first.
+	BeforeFilling func(q *request.Request, dir *cache.Inode) errno.Code
+
 	backlogs []*backlog
 }
 
@@ -34,6 +37,9 @@ func (s *Service) Plan(q *request.Request) (e errno.Code) {
 		return errno.ENOSYS
 	}
 	if q.In, e = q.Dir(q.Ino); e != errno.OK {
+		return e
+	}
+	if e := s.BeforeFilling(q, q.In); e != errno.OK {
 		return e
 	}
 	if reserved := s.Tree.Inos.Refill(); q.Max > 0 && s.Tree.Inos.Available() == 0 && !s.Tree.Inos.Exhausted() {

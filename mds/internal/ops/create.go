@@ -34,6 +34,9 @@ func (s create) Plan(q *request.Request) errno.Code {
 	case q.Op == wire.OpSymlink && len(q.Target) > wire.MaxSymlink:
 		return errno.ENAMETOOLONG
 	}
+	if e := s.Placement.BeforeFilling(q, dir); e != errno.OK {
+		return e
+	}
 	switch q.Dn, e = q.Lookup(dir, q.Name); {
 	case e != errno.OK:
 		return e

@@ -25,6 +25,8 @@ type Placement interface {
 	// Created and Renamed report the dentry of a new directory and of a moved inode.
 	Created(dn *cache.Dentry)
 	Renamed(dn *cache.Dentry)
+	// BeforeFilling parks q if dir is new, and goes to another rank before it gets an entry.
+	BeforeFilling(q *request.Request, dir *cache.Inode) errno.Code
 	// Recall parks q until the foreign directory that dn links to is local, or its rank refuses.
 	Recall(q *request.Request, dn *cache.Dentry) errno.Code
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -21,6 +22,8 @@ import (
 type host struct {
 	Placement
 }
+
+func (host) BeforeFilling(*request.Request, *cache.Inode) errno.Code { return errno.OK }
 
 func (host) Created(*cache.Dentry) {}
 func (host) Renamed(*cache.Dentry) {}

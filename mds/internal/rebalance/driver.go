@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
+	"github.com/capstan-fs/capstan/mds/internal/newdirs"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -58,6 +59,7 @@ type Driver struct {
 	reports     map[wire.Rank]report
 	minLoad     float64
 	exports     exports
+	placements  placements
 	misses      missMeter
 	cold        []balancer.Move // for the cache, of the plan that is being carried out
 	reportDue   bool            // when the loads are summed
@@ -71,7 +73,9 @@ type report struct {
 // New returns a Driver that knows no loads.
 func New(cfg balancer.Config, deps Deps) *Driver {
 	return &Driver{Deps: deps, Planner: balancer.New(cfg), intervalNs: cfg.Interval, minLoad: cmp.Or(cfg.MinLoad, 0.25),
-		reports: map[wire.Rank]report{}}
+		reports: map[wire.Rank]report{},
+		placements: placements{policy: newdirs.New(deps.Env.Rank), running: map[wire.Ino]bool{},
+			busyUntil: map[wire.Rank]int64{}}}
 }
 
 // Run reports and plans once per interval, at an active rank. It reports whether requests may be ready.
@@ -82,6 +86,7 @@ func (d *Driver) Run() bool {
 		d.activeSince = cmp.Or(d.activeSince, now)
 		d.reportDue = d.Env.Several() && now-d.activeSince >= warmupIntervals*d.intervalNs
 		d.misses.note(d.Env, d.Cache)
+		d.placements.policy.Tick(d.Env.Counts.Requests)
 		d.Load.MaxHottest = d.reportSize()
 		if d.reportDue || !d.Env.Several() { // it also forgets idle directories
 			d.Load.Sum(d.Env)
@@ -110,6 +115,9 @@ func (d *Driver) reportSize() int {
 func (d *Driver) plan() {
 	d.warmMoved()
 	loads, blocked := d.loads()
+	if blocked == "" && d.Planner.On() {
+		d.invitePlacements(loads)
+	}
 	moves := d.Planner.Look(balancer.Time{Mono: d.Env.Now, Wall: d.Env.Wall}, loads, blocked)
 	if len(moves) > 0 {
 		d.cold = nil
@@ -148,7 +156,11 @@ func (d *Driver) Handle(from wire.Rank, msg wire.Message) {
 func (d *Driver) handle(from wire.Rank, msg wire.Message, answer func(wire.Ino, errno.Code)) {
 	switch msg := msg.(type) {
 	case *wire.RankLoad:
-		d.reports[from] = report{d.Env.Now, decode(from, msg)}
+		if len(msg.All) == 0 {
+			d.reports[from] = report{d.Env.Now, decode(from, msg)}
+		} else if from == Leader {
+			d.onInvitation(msg.All)
+		}
 	case *wire.MoveDir:
 		if msg.Warm {
 			d.Open(msg.Ino, d.warm)

@@ -116,6 +116,11 @@ func (t *Table) Affects(dir *cache.Inode) bool {
 			return true
 		}
 	}
+	return t.Exporting(dir)
+}
+
+// Exporting reports whether dir is in a subtree that is being exported.
+func (t *Table) Exporting(dir *cache.Inode) bool {
 	return t.above(dir, func(root *cache.Inode) bool { return t.exports[root.Ino()] != nil }) != nil
 }
 

@@ -157,6 +157,7 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 		k.Put("mds_load", m.Load)
 		k.Count("mds_balance_moves_total", m.Balance.Moves, "moved")
 		k.Count("mds_balance_moves_total", m.Balance.Refused, "refused")
+		k.Count("mds_balance_placed_total", m.Balance.Placed)
 		k.Count("mds_balance_undone_total", m.Balance.Undone)
 		k.Count("mds_handovers_total", m.Freezes.Moved, "moved")
 		k.Count("mds_handovers_total", m.Freezes.GaveUp, "too_long")
