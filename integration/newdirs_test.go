@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
@@ -14,15 +15,16 @@ import (
 func TestABusyRankPlacesTheDirectoriesOfJobs(t *testing.T) {
 	t.Parallel()
 	harness.NeedMount(t)
-	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2", "--mds-balance-interval", "200ms", "--mds-balance-min-load", "1"))
+	c := harness.Up(t, harness.Args("--ranks", "2", "--standbys", "2", "--mds-balance-min-load", "1"))
 	mounts := []string{c.Mount(), c.Mount()}
 	held := awaitHolders(t, c, 2, 2)
 	var jobs []string
-	load := 100
 	testkit.Await(t, "a placement", func() bool {
-		load = min(2*load, 10_000) // until the jobs are far enough apart
-		for i := range load {
-			must(t, os.Chmod(mounts[i%2], 0o755))
+		const apart = 3500 * time.Millisecond // or the jobs would count as one stream
+		for began := time.Now(); time.Since(began) < apart; {
+			must(t, os.Chmod(mounts[0], 0o755))
+			must(t, os.Chmod(mounts[1], 0o755))
+			time.Sleep(time.Millisecond)
 		}
 		for _, mnt := range mounts {
 			job := fmt.Sprint("job", len(jobs))

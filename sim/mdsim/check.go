@@ -24,7 +24,7 @@ type Result struct {
 	Evicted, Unjudged, Sums, SumsJudged                       int
 	Virtual                                                   int64
 	Print                                                     uint64 // of the times of all that happened: the same for the same run
-	Snapshots, ObjectErrors                                   int
+	Snapshots, ObjectErrors, Placed                           int
 }
 
 // begin makes the cluster and waits until it serves.

@@ -201,6 +201,7 @@ func (d *daemon) step(ev mds.Event) {
 	ev.Now, ev.Wall = w.now, wire.Time{Sec: w.now / 1e9, Nsec: uint32(w.now % 1e9)}
 	life := d.life
 	before := d.core.Freezes().Pieces
+	_, balanced := d.core.Load()
 	ev.Muted = !d.mayAnswer()
 	if w.opt.BeforeStep != nil {
 		w.opt.BeforeStep(d.core)
@@ -214,6 +215,8 @@ func (d *daemon) step(ev mds.Event) {
 		w.judgeReplicas(d)
 	}
 	w.res.Pieces += int(d.core.Freezes().Pieces - before)
+	_, counts := d.core.Load()
+	w.res.Placed += int(counts.Placed - balanced.Placed)
 	for _, l := range eff.Logs {
 		if l.Level == mds.LogError && strings.Contains(l.Text, "locker:") {
 			w.fail("rank %d: %s", d.rank, l.Text) // a word of a protocol that nobody should say (2.7)

@@ -156,6 +156,15 @@ var classes = []class{
 	}},
 }
 
+// jobsClass makes many directories and pins none, so that the ranks place them.
+var jobsClass = class{"jobs", func(w *World) {
+	w.names, w.dirNames, w.deep = []string{"d", "e", "g", "h", "i", "j", "a", "b"}, 6, 2
+	w.mix[doMkdir], w.mix[doRmdir], w.mix[doUnlink], w.mix[doPin] = 16, 10, 16, 0
+	w.balance, w.balanceNames, w.nclients, w.pace, w.calm = true, 0, 3, 30*ms, 3*second
+	w.killJournal, w.killSend, w.killPeer = 0, 0, 0.004
+	w.only(bCrash, bFreeze, bRanks)
+}}
+
 // drawPlan: first what all classes share, then what the class says.
 func (w *World) drawPlan() {
 	pick := func(v ...int64) int64 { return v[w.rng.IntN(len(v))] }
@@ -201,11 +210,10 @@ func (w *World) drawPlan() {
 }
 
 func (w *World) class() class {
-	if w.opt.Class == regionsClass.name {
-		return regionsClass
-	}
-	if w.opt.Class == delegatedClass.name {
-		return delegatedClass
+	for _, c := range []class{regionsClass, delegatedClass, jobsClass} {
+		if w.opt.Class == c.name {
+			return c
+		}
 	}
 	i := slices.IndexFunc(classes, func(c class) bool { return c.name == w.opt.Class })
 	if i < 0 {
