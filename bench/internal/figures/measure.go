@@ -59,27 +59,37 @@ const rivalPatience = 3
 
 func measureRanks(size sizes, out string) results {
 	r, installed := begin(size, capstan, ceph)
-	run := func(dir string, p peer, loads []rankLoad, setups string, settleSeconds int) {
-		var only []string
-		for _, l := range loads {
-			only = append(only, l.name)
-		}
-		runAloud(rig.Self, "ranks", "-out", dir, "-peers", p.name, "-only", strings.Join(only, ","), "-runs", setups, "-rounds=1",
-			fmt.Sprintf("-settle=%ds", settleSeconds), fmt.Sprintf("-span=%ds", size.SpanSeconds),
-			fmt.Sprint("-reuse=", p.isRival())) // its start takes a minute
-		var runs []ranks.Result
-		rig.Must(json.Unmarshal([]byte(rig.Read(ranks.ResultsFile(dir))), &runs))
-		r.Ranks = append(r.Ranks, runs...)
-	}
 	steady := rig.Lineup{Out: out + "/steady"}
-	run(steady.Out, capstan, steadyLoads, "1,4pin,4,8pin,8", size.SettleSeconds)
+	r.runRanks(steady.Out, capstan, steadyLoads, "1,4pin,4,8pin,8", size.SettleSeconds)
 	for _, p := range installed {
 		r.Peers = append(r.Peers, p.describe(steady.File(0, ".bin")))
 		if p.isRival() {
-			run(out+"/"+p.name, p, rivalLoads(), "1,4", rivalPatience*size.SettleSeconds)
+			r.runRanks(out+"/"+p.name, p, rivalLoads(), "1,4", rivalPatience*size.SettleSeconds)
 		}
 	}
 	return r
+}
+
+func measureJobs(size sizes, out string) results {
+	r, _ := begin(size, capstan)
+	jobs := rig.Lineup{Out: out + "/short"}
+	r.runRanks(jobs.Out, capstan, shortLoads, "1,4pin,4,8pin,8", size.SettleSeconds)
+	r.Peers = append(r.Peers, capstan.describe(jobs.File(0, ".bin")))
+	return r
+}
+
+// runRanks adds the results of bench ranks.
+func (r *results) runRanks(dir string, p peer, loads []rankLoad, setups string, settleSeconds int) {
+	var only []string
+	for _, l := range loads {
+		only = append(only, l.name)
+	}
+	runAloud(rig.Self, "ranks", "-out", dir, "-peers", p.name, "-only", strings.Join(only, ","), "-runs", setups, "-rounds=1",
+		fmt.Sprintf("-settle=%ds", settleSeconds), fmt.Sprintf("-span=%ds", r.Sizes.SpanSeconds),
+		fmt.Sprint("-reuse=", p.isRival())) // its start takes a minute
+	var runs []ranks.Result
+	rig.Must(json.Unmarshal([]byte(rig.Read(ranks.ResultsFile(dir))), &runs))
+	r.Ranks = append(r.Ranks, runs...)
 }
 
 // describe asks a rival for its version, or else the binary of the working tree.

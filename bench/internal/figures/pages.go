@@ -19,6 +19,7 @@ var parts = []part{
 		return chart(r, workloadsWhere(func(w workload) bool { return w.charted }))
 	}},
 	{"ranks", measureRanks, rankSections, "docs/ranks.svg", rankChart},
+	{name: "jobs", measure: measureJobs, sections: []section{{"docs/performance.md", "short jobs", shortRankTable}}},
 }
 
 // section is the generated text between the lines <!-- figures: NAME --> and <!-- end --> of a page.
@@ -63,7 +64,10 @@ func (s section) replace(page, body string) (string, error) {
 
 // rewrite returns the new text of every file, given the present text of the sections' pages.
 func (p part) rewrite(r results, pages map[string]string) (map[string]string, error) {
-	files := map[string]string{p.chartFile: p.chart(r)}
+	files := map[string]string{}
+	if p.chart != nil {
+		files[p.chartFile] = p.chart(r)
+	}
 	for _, s := range p.sections {
 		text, begun := files[s.page]
 		if !begun {

@@ -22,6 +22,12 @@ var steadyLoads = []rankLoad{
 	{"untar", "untar and rm -r", true},
 }
 
+// shortLoads keep changing their directories, so they are measured from their start.
+var shortLoads = []rankLoad{
+	{"jobs", "Jobs of 6 s", false},
+	{"moving", "A hot spot that moves every 12 s", false},
+}
+
 func rivalLoads() []rankLoad {
 	return slices.DeleteFunc(slices.Clone(steadyLoads), func(l rankLoad) bool { return !l.rival })
 }
@@ -54,6 +60,7 @@ func (r results) rankRun(l rankLoad, s rankSetup) ranks.Result {
 type rankMetric func(ranks.Result) float64
 
 func settledRate(r ranks.Result) float64 { return r.Rate }
+func wholeRate(r ranks.Result) float64   { return r.WholeRate }
 func rankCPU(r ranks.Result) float64     { return r.CPUMicros }
 
 // timesOneRank divides a figure by that of the same peer on one rank.
@@ -66,7 +73,7 @@ func (r results) timesOneRank(l rankLoad, s rankSetup, m rankMetric) (value floa
 }
 
 // rankTable has the rate on one rank, the multiples of it, and the balancer's CPU time on the most ranks.
-func rankTable(r results, loads []rankLoad, setups ...rankSetup) string {
+func rankTable(r results, loads []rankLoad, speed rankMetric, setups ...rankSetup) string {
 	most := setups[len(setups)-1]
 	titles := []string{"load", "1 rank, a second"}
 	for _, s := range setups {
@@ -78,22 +85,22 @@ func rankTable(r results, loads []rankLoad, setups ...rankSetup) string {
 		if one.Ranks == 0 {
 			continue
 		}
-		cells := []string{fmt.Sprintf("%s (`%s`)", l.title, l.name), number(one.Rate, 2)}
+		cells := []string{fmt.Sprintf("%s (`%s`)", l.title, l.name), number(speed(one), 2)}
 		for _, s := range setups {
-			cells = append(cells, ratioCell(r.timesOneRank(l, s, settledRate)))
+			cells = append(cells, ratioCell(r.timesOneRank(l, s, speed)))
 		}
 		text += tableRow(append(cells, ratioCell(r.timesOneRank(l, most, rankCPU)))...)
 	}
 	return text
 }
 
-func steadyRankTable(r results) string {
-	return rankTable(r, steadyLoads, rankSetup{"capstan", 4, true}, rankSetup{"capstan", 4, false},
-		rankSetup{"capstan", 8, true}, rankSetup{"capstan", 8, false})
-}
+var ownSetups = []rankSetup{{"capstan", 4, true}, {"capstan", 4, false}, {"capstan", 8, true}, {"capstan", 8, false}}
+
+func steadyRankTable(r results) string { return rankTable(r, steadyLoads, settledRate, ownSetups...) }
+func shortRankTable(r results) string  { return rankTable(r, shortLoads, wholeRate, ownSetups...) }
 
 func rivalRankTable(r results) string {
-	return rankTable(r, rivalLoads(), rankSetup{"ceph", 4, false})
+	return rankTable(r, rivalLoads(), settledRate, rankSetup{"ceph", 4, false})
 }
 
 func rankConditions(r results) string {
