@@ -25,14 +25,20 @@ type inventory struct {
 	*namespace
 	records map[place]*mds.DentryRecord // the newest ones
 	hurt    map[wire.Ino]*hurtDir
-	headers map[wire.Ino]mds.HeaderRecord // that the journals have
-	exports map[wire.Ino]export           // the names of subtree roots, which other ranks have
+	headers map[wire.Ino]journaledHeader
+	exports map[wire.Ino]export // the names of subtree roots, which other ranks have
 
 	dirs       []wire.Ino // that have an object, in order
 	indexes    []uint64   // the sound objects of the index, in order
 	mu         sync.Mutex
 	objectless map[wire.Ino]place
 	incomplete map[wire.Ino]lostdata.Doubt
+}
+
+// journaledHeader is the newest header of a dirfrag in the journals.
+type journaledHeader struct {
+	mds.HeaderRecord
+	by wire.Rank
 }
 
 // export is the name of a subtree root, and the rank that has this name.
@@ -55,15 +61,19 @@ type hurtDir struct {
 // may be called for a record that a newer one replaces.
 type selector func(ctx context.Context, inv *inventory, at place, rec *mds.DentryRecord, stored bool) (keep bool, err error)
 
+func newInventory(names *namespace) *inventory {
+	return &inventory{namespace: names, records: map[place]*mds.DentryRecord{}, hurt: map[wire.Ino]*hurtDir{},
+		headers: map[wire.Ino]journaledHeader{}, exports: map[wire.Ino]export{},
+		objectless: map[wire.Ino]place{}, incomplete: map[wire.Ino]lostdata.Doubt{}}
+}
+
 // takeInventory starts over if it loses track of a journal.
 func (l *live) takeInventory(ctx context.Context, prog Progress, keep selector) (*inventory, error) {
 	if prog == nil {
 		prog = func(string, int, int) {}
 	}
 	for try := 0; ; try++ {
-		inv := &inventory{namespace: newNamespace(l.Objects, l.p), records: map[place]*mds.DentryRecord{},
-			hurt: map[wire.Ino]*hurtDir{}, headers: map[wire.Ino]mds.HeaderRecord{}, exports: map[wire.Ino]export{},
-			objectless: map[wire.Ino]place{}, incomplete: map[wire.Ino]lostdata.Doubt{}}
+		inv := newInventory(newNamespace(l.Objects, l.p))
 		err := inv.read(ctx, l, prog, keep)
 		if journal, damaged := errors.AsType[*damage](err); damaged {
 			return nil, fmt.Errorf("%w: %w", ErrJournalDamaged, journal)
@@ -95,6 +105,7 @@ func (inv *inventory) read(ctx context.Context, l *live, prog Progress, keep sel
 	var failure error // not one of the journal
 	err = journals.drain(ctx, prog, func(rank wire.Rank, e *mds.EntryRecord) error {
 		failure = cmp.Or(failure, inv.takeRecords(ctx, e, keep))
+		inv.takeHeaders(rank, e)
 		inv.takeExports(rank, e)
 		return inv.takeEntry(rank, e)
 	})
@@ -219,12 +230,22 @@ func (inv *inventory) takeRecords(ctx context.Context, e *mds.EntryRecord, keep 
 		}
 		inv.note(at, &rec, kept && rec.Kind != mds.DentryNull)
 	}
+	return nil
+}
+
+// takeHeaders drops the header of an exported directory, as a replay does. A new directory leaves it in
+// the exporter's journal, where it would make a lost object look like an empty one.
+func (inv *inventory) takeHeaders(rank wire.Rank, e *mds.EntryRecord) {
 	for _, x := range e.Headers {
 		if h, err := mds.DecodeHeaderBytes(x.Rec); err == nil && h.Version >= inv.headers[x.Dir].Version {
-			inv.headers[x.Dir] = h
+			inv.headers[x.Dir] = journaledHeader{h, rank}
 		}
 	}
-	return nil
+	for _, m := range e.Moves {
+		if m.State == mds.MoveExported && inv.headers[m.Ino].by == rank {
+			delete(inv.headers, m.Ino)
+		}
+	}
 }
 
 // takeExports follows the subtree table of a rank.
