@@ -15,7 +15,7 @@ var rankLayers = []string{
 	"confine claims sessions issuer recall losses",
 	"request ranktest guard deadlock locksvc quota",
 	"namespace ancestry twophase crossrank layout ops delegate",
-	"migrate distribute placement rebalance retire",
+	"migrate distribute placement newdirs rebalance retire",
 	"snapvisit cut snapread snaptrim snapadmin",
 	"standby recovery diag accounting",
 }
