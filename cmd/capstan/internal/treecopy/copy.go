@@ -216,6 +216,7 @@ type copier struct {
 	pair      snapdiff.Pair // of an update
 	moves     moves
 	pass      int
+	crowding  crowding
 }
 
 func (c *copier) copyTree() (err error) {

@@ -301,7 +301,13 @@ func (f *file) link(first firstName) error {
 // complete, and is never written to. other is for despiteQuota.
 func (f *file) place(flags uint32, other string, create func(name string) error) error {
 	parent := f.dir.dst
-	attempt := func(name string) error { return f.despiteQuota(f.dir, other, func() error { return create(name) }) }
+	attempt := func(name string) error {
+		once := func() error { return f.despiteQuota(f.dir, other, func() error { return create(name) }) }
+		if f.Update != nil { // its next pass repeats what has failed
+			return once()
+		}
+		return f.crowding.try(f.src.Size, once)
+	}
 	if f.old == nil && f.src.Size < largeBytes {
 		return attempt(f.name)
 	}
