@@ -95,13 +95,20 @@ func (w *watchdog) check(c *Conn, l *link) {
 		return
 	}
 	round := w.round
-	time.AfterFunc(watchEvery, func() {
+	time.AfterFunc(untilCheck(time.Since(processStart)), func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.round == round {
 			w.check(c, l)
 		}
 	})
+}
+
+var processStart = time.Now()
+
+// untilCheck lets the checks of all streams coincide, so that they wake the process only once.
+func untilCheck(now time.Duration) time.Duration {
+	return (now + watchEvery).Round(watchEvery) - now
 }
 
 // abandon ends a dead stream. It discards what the kernel still holds, which could otherwise arrive

@@ -99,3 +99,12 @@ func TestAPeerThatDoesNotReadKeepsItsStream(t *testing.T) {
 		t.Error("a full receive window has cost the stream")
 	}
 }
+
+func TestChecksOfAllStreamsCoincide(t *testing.T) {
+	for now := time.Duration(0); now < 3*watchEvery; now += 7 * time.Millisecond {
+		wait := untilCheck(now)
+		if (now+wait)%watchEvery != 0 || (wait-watchEvery).Abs() > watchEvery/2 {
+			t.Fatalf("at %v the next check is in %v", now, wait)
+		}
+	}
+}

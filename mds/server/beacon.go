@@ -235,6 +235,7 @@ func (d *Daemon) takeMaps() {
 	}
 	d.mu.Lock()
 	o, f := d.mon.OSDMap(), d.mon.FSMap() // as new as those by which other ranks have been heard
+	d.checkLines()
 	rank, in, holds := f.Holder(d.self.Instance)
 	switch {
 	case d.rank != nil:

@@ -19,6 +19,8 @@ import (
 type peerLine struct {
 	conn *msgr.Session
 	rank wire.Rank
+
+	mapped chan struct{} // there is a newer FSMap
 }
 
 // sendPeers hands messages to the sessions toward other ranks; the lock is held. Without one they
@@ -28,7 +30,7 @@ func (d *Daemon) sendPeers(list []mds.PeerSend) {
 		p := &list[i]
 		line := d.lines[p.To]
 		if line == nil {
-			line = &peerLine{rank: p.To}
+			line = &peerLine{rank: p.To, mapped: make(chan struct{}, 1)}
 			d.lines[p.To] = line
 			d.wg.Add(1)
 			go d.keepLine(line)
@@ -109,15 +111,13 @@ func (d *Daemon) talk(line *peerLine) (begun bool) {
 	touched := d.takeTouched()
 	d.mu.Unlock()
 	flush(touched, nil)
-	tick := time.NewTicker(lineLook)
-	defer tick.Stop()
 	for held := err == nil; held; {
 		select {
 		case <-h.done:
 			held = false
 		case <-d.ctx.Done():
 			held = false
-		case <-tick.C:
+		case <-line.mapped:
 			held = d.mon.FSMap().Ranks[line.rank].Daemon.Instance == in.Daemon.Instance
 		}
 	}
@@ -127,8 +127,15 @@ func (d *Daemon) talk(line *peerLine) (begun bool) {
 	return err == nil
 }
 
-// lineLook is how often a session looks whether its rank has another holder.
-const lineLook = 100 * time.Millisecond
+// checkLines makes each session check whether its rank has another holder. The lock is held.
+func (d *Daemon) checkLines() {
+	for _, line := range d.lines {
+		select {
+		case line.mapped <- struct{}{}:
+		default:
+		}
+	}
+}
 
 // peerFrames takes what a daemon that holds another rank says.
 func (d *Daemon) peerFrames(c *msgr.Conn, batch []msgr.Frame) {
