@@ -337,6 +337,7 @@ func TestASplitMovesHardLinksInBatches(t *testing.T) {
 
 // Random operations agree with a model while names are evicted, read, split and replayed.
 func TestRandomOperationsBeyondTheCache(t *testing.T) {
+	t.Parallel()
 	type name struct {
 		dir  wire.Ino
 		name string

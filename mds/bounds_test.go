@@ -21,6 +21,7 @@ type boundMove struct {
 // A directory that another rank has does not stand against handing over the one above: whoever of the three dies
 // at any journal write or message, all agree on whose both are in the end, and work goes on in them.
 func TestBoundsMoveAlong(t *testing.T) {
+	t.Parallel()
 	seeds := int64(1)
 	if os.Getenv("CAPSTAN_EXPLORE") != "" {
 		seeds = 8
@@ -155,6 +156,7 @@ func playBoundMove(t *testing.T, sc boundMove, seed int64, n int, victims []wire
 // While a directory is being divided, a name of it may be on its way between two fragments, and not be found: with the
 // directory frozen it stands still all the same, and what it leads to does not come home under it.
 func TestANameBetweenFragmentsIsFrozen(t *testing.T) {
+	t.Parallel()
 	rk := newRanks(t, 1, 2)
 	u := rk.user()
 	d := u.mkdir(root, "d")

@@ -14,6 +14,7 @@ import (
 // the rank's bound is never below it (B0), and every stat shows every write that returned
 // before it began.
 func TestStormOfCaps(t *testing.T) {
+	t.Parallel()
 	for _, seed := range searchSeeds(t, 120) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { stormOfCaps(t, seed) })
 	}

@@ -186,6 +186,7 @@ func (lr *lockRanks) wouldClose(p *process) bool {
 // they wait for when it gives back what it has. The search finds the circle as well when a rank fails over or a file is handed over
 // before it has looked.
 func TestACircleOverRanksIsRefused(t *testing.T) {
+	t.Parallel()
 	for _, meanwhile := range []string{"", "a rank dies", "a file is handed over"} {
 		for _, order := range [][]int{{0, 1}, {1, 0}, {0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 			for seed := range int64(3) {
@@ -258,6 +259,7 @@ func TestACircleOfFlocksStays(t *testing.T) {
 // Processes take files of three ranks and give them back at random, are interrupted, files go from rank to rank, ranks die. Who
 // is refused was in a circle, one of each; and when the faults end no circle is left.
 func TestCirclesOverRanksAtRandom(t *testing.T) {
+	t.Parallel()
 	seeds := int64(30)
 	if n, err := strconv.Atoi(os.Getenv("CAPSTAN_SEEDS")); err == nil {
 		seeds = int64(n)

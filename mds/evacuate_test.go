@@ -23,6 +23,7 @@ func (rk *ranks) want(n uint32) {
 // Ranks that there should not be any more hand over what they have, one below the other's, in use, pinned and
 // locked, also when one dies on the way; then they stop.
 func TestRanksThatAreToStopHandOverWhatTheyHave(t *testing.T) {
+	t.Parallel()
 	for _, dies := range []wire.Rank{wire.NoRank, 0, 1, 2} {
 		rk := newRanks(t, int64(dies)+5, 3)
 		u, v, w := rk.user(), rk.user(), rk.user()

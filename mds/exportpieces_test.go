@@ -36,6 +36,7 @@ func (u *user) tree(d wire.Ino, wide int) (all []wire.Ino) {
 
 // A tree with more names than may stand still goes piece by piece, there and back, and is whole at its new rank.
 func TestALargeTreeGoesInPieces(t *testing.T) {
+	t.Parallel()
 	for seed := range int64(6) {
 		rk := newRanks(t, seed, 2)
 		u, v := rk.user(), rk.user()

@@ -118,6 +118,7 @@ func (rk *ranks) away(ino wire.Ino) int {
 // Names of one directory are with three ranks. Who uses it sees one directory: each name is found, listed once, made
 // and removed, whoever is asked first, by two users, while ranks die.
 func TestADirectoryIsSeveralRanks(t *testing.T) {
+	t.Parallel()
 	away := 0
 	seeds := int64(30)
 	if n, err := strconv.Atoi(os.Getenv("CAPSTAN_SEEDS")); err == nil {

@@ -10,6 +10,7 @@ import (
 // A directory of which three ranks have parts is one to whoever looks at it: its counts and times are those of all
 // names, and new ones take from it what they would of any other. Ranks die meanwhile.
 func TestAttributesOfADirectoryOfSeveralRanks(t *testing.T) {
+	t.Parallel()
 	away := 0
 	for seed := int64(1); seed <= 60; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { away += playAttributes(t, seed) })

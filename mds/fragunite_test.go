@@ -92,6 +92,7 @@ func (f *flat) oneRank() {
 // A directory that has too many names itself is divided, and goes by its fragments: there, and back when its rank is to stop. Who
 // uses it meanwhile finds every name.
 func TestAFlatDirectoryGoesByItsFragments(t *testing.T) {
+	t.Parallel()
 	for seed := range int64(6) {
 		f := newFlat(t, seed, 2, 60, 6)
 		f.pinned(1)
@@ -126,6 +127,7 @@ func TestEmptyFragmentsHoldNoRankUp(t *testing.T) {
 // Every journal write and every message of that is a moment at which one rank or several may die: some of
 // these are tried, and all with CAPSTAN_EXPLORE.
 func TestAFlatDirectoryMayStopAnywhere(t *testing.T) {
+	t.Parallel()
 	for _, sc := range []struct {
 		name   string
 		ranks  int

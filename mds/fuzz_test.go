@@ -16,6 +16,7 @@ import (
 // ranks that die. The rank must not panic, its invariants hold after every step (Config.Check),
 // and an honest client beside them is served.
 func TestClientsThatSayAnything(t *testing.T) {
+	t.Parallel()
 	seeds, steps := int64(12), 1500
 	if testing.Short() {
 		seeds = 8

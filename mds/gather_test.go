@@ -157,6 +157,7 @@ func (s *talliedTree) check(after string) {
 // Whoever was answered a change and then asks for sums finds it there, however many directories of other ranks lie between, and
 // though nothing goes up by itself.
 func TestSumsAreExactWhenTheyAreRead(t *testing.T) {
+	t.Parallel()
 	for seed := int64(1); seed <= 24; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			s := newTalliedTree(t, seed)
@@ -223,6 +224,7 @@ func TestSumsOfARankThatIsDown(t *testing.T) {
 // Each rank may die at each word and each journal write of a read: it is answered, with what was there before it at least, and
 // the next one is exact.
 func TestRanksDieWhileSumsAreRead(t *testing.T) {
+	t.Parallel()
 	for _, victims := range [][]wire.Rank{{0}, {1}, {2}, {0, 2}, {1, 2}} {
 		for n, more := 1, true; more; n++ {
 			rk := newRanks(t, int64(n), 4)
@@ -342,6 +344,7 @@ func TestSumsWaitForWhatIsDecidedElsewhere(t *testing.T) {
 
 // What was owed when a rank died is in the first read after it, though nothing goes up by itself.
 func TestSumsOfARankThatHasDied(t *testing.T) {
+	t.Parallel()
 	for seed := int64(1); seed <= 12; seed++ {
 		s := newTalliedTree(t, seed)
 		for i := range 9 {

@@ -132,6 +132,7 @@ var linModel = porcupine.NondeterministicModel{
 }
 
 func TestAnswersFitOneOrderOverCrashes(t *testing.T) {
+	t.Parallel()
 	runs := int64(150)
 	if testing.Short() {
 		runs = 20

@@ -142,6 +142,7 @@ func (s *sums) walk(in *cache.Inode, when, path string) (n record.Rstat) {
 // what is below it; that header and names agree is looked at after every step (checkNest), and
 // by fsck at the moment of each crash and at rest.
 func TestSumsAreThoseOfTheTree(t *testing.T) {
+	t.Parallel()
 	for seed := int64(1); seed <= 60; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			w := newWorld(t, seed)
@@ -311,6 +312,7 @@ func TestSumsBearWrongBackPointers(t *testing.T) {
 // Who owes is known to the next rank also when the journal has forgotten what made it owe: the
 // head of the first segment lists it.
 func TestSumsOwedSinceBeforeTheJournal(t *testing.T) {
+	t.Parallel()
 	for seed := int64(1); seed <= 30; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { owedBefore(t, seed) })
 	}

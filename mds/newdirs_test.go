@@ -90,6 +90,7 @@ func TestAPlacementFlushesNoOtherDirectory(t *testing.T) {
 
 // The exporter's journal still has the empty directory, which its replay must not write again.
 func TestAPlacedDirectorySurvivesACrashAtAnyPoint(t *testing.T) {
+	t.Parallel()
 	for point, more := 1, true; more; point++ {
 		more = false
 		for _, victims := range [][]wire.Rank{{0}, {1}, {0, 1}} {

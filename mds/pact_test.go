@@ -250,6 +250,7 @@ func TestRanksChangeNamesTogether(t *testing.T) { playPacts(t, false) }
 func TestRanksChangeNamesOfOneDirectoryTogether(t *testing.T) { playPacts(t, true) }
 
 func playPacts(t *testing.T, one bool) {
+	t.Parallel()
 	for _, sc := range pactScenes {
 		t.Run(strings.ReplaceAll(sc.name, " ", "_"), func(t *testing.T) {
 			seeds, all := int64(1), false

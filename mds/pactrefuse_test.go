@@ -10,6 +10,7 @@ import (
 
 // What is refused within a rank is refused over a bound, with the same errno, and nothing has happened.
 func TestWhatRanksRefuseTogether(t *testing.T) {
+	t.Parallel()
 	for seed := int64(1); seed <= 5; seed++ {
 		w := newPactWorld(t, seed, 3)
 		w.file("d0/f")
@@ -47,6 +48,7 @@ func TestWhatRanksRefuseTogether(t *testing.T) {
 // No directory comes to lie below itself, whichever ranks the way up leads over, and whoever moves what at the
 // same time: of two renames that would make a ring together one is refused.
 func TestNoRingOverRanks(t *testing.T) {
+	t.Parallel()
 	seeds := 60
 	if testing.Short() {
 		seeds = 15

@@ -109,6 +109,7 @@ func (rk *ranks) fsck(when string) {
 // the directory has one owner in the end, which has everything that was answered, the author of the
 // pin is answered, and fsck finds nothing.
 func TestAHandOverEndsWithOneOwner(t *testing.T) {
+	t.Parallel()
 	for _, sc := range handOvers {
 		t.Run(sc.name, func(t *testing.T) {
 			seeds := int64(2)

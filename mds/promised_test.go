@@ -23,6 +23,7 @@ func (w *pactWorld) undelivered(what string) (arrive func()) {
 // Who renames a file into a directory of another rank's may be answered before that rank hears that it is so. It has
 // the directory to itself, and its lock lets it look at it: it must not see it without the file then, nor remove it.
 func TestWhoWasAnsweredSeesIt(t *testing.T) {
+	t.Parallel()
 	for _, m := range []*wire.Request{
 		{Op: wire.OpReaddir, Max: 100},
 		{Op: wire.OpGetattr, Mask: wire.MaskAll},
@@ -76,6 +77,7 @@ func TestWhoWasAnsweredSeesIt(t *testing.T) {
 
 // … nor is it shown as it was, or given to him to be trusted, when he comes by its name.
 func TestWhoWasAnsweredIsNotShownWhatWas(t *testing.T) {
+	t.Parallel()
 	w := newPactWorld(t, 1, 2)
 	w.file("d0/f")
 	w.dir("d1/e")
@@ -102,6 +104,7 @@ func TestWhoWasAnsweredIsNotShownWhatWas(t *testing.T) {
 // A directory that was empty is promised to go: a rename of another rank's directory takes its name. Who renames has it to himself,
 // and makes a file in it just then: that must not be answered and lost.
 func TestNothingIsMadeInWhatIsPromisedToGo(t *testing.T) {
+	t.Parallel()
 	w := newPactWorld(t, 1, 2)
 	w.dir("d0/e")
 	w.dir("d1/x")
@@ -132,6 +135,7 @@ func TestNothingIsMadeInWhatIsPromisedToGo(t *testing.T) {
 // A rank comes back and has promised two changes, which were decided meanwhile: while one is done the other one is
 // still being looked up.
 func TestTwoPromisesAreKeptByTheNextLife(t *testing.T) {
+	t.Parallel()
 	both := 0
 	for seed := int64(1); seed <= 20; seed++ {
 		w := newPactWorld(t, seed, 2)
@@ -170,6 +174,7 @@ func TestTwoPromisesAreKeptByTheNextLife(t *testing.T) {
 // A rank is told to stop when it has hardly begun: it has promised something, and does not know what became of it.
 // What others say to it from then on is for the next one, which is told it again.
 func TestAStopWhileOthersAreAsked(t *testing.T) {
+	t.Parallel()
 	w := newPactWorld(t, 1, 2)
 	rk := w.rk
 	w.file("d0/f")

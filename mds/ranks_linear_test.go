@@ -20,6 +20,7 @@ import (
 // meanwhile, while ranks die. Every answer must fit one order of all operations: no user may see half of what ranks
 // do together, or miss what has happened.
 func TestAnswersOfRanksFitOneOrder(t *testing.T) {
+	t.Parallel()
 	seeds := int64(60)
 	if testing.Short() {
 		seeds = 10

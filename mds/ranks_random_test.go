@@ -19,6 +19,7 @@ import (
 // journal write or message: what was answered is there in the end, nothing else, each directory has
 // one owner, the sums at the root are exact, and fsck finds nothing.
 func TestRanksHandDirectoriesAround(t *testing.T) {
+	t.Parallel()
 	seeds := int64(40)
 	if testing.Short() {
 		seeds = 10

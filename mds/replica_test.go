@@ -171,6 +171,7 @@ func followAncestors(t *testing.T, pinOrder ...int) {
 // Any of three ranks dies at any moment while directories above others' are renamed, pinned and handed over: no replica that may be read is ever wrong,
 // and in the end all is known again.
 func TestReplicasAreTrueWhateverDies(t *testing.T) {
+	t.Parallel()
 	for n := 1; ; n++ {
 		rk := newRanks(t, int64(n), 3)
 		u := rk.user()

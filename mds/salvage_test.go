@@ -121,6 +121,7 @@ func TestSalvageReadsAroundBadBlocks(t *testing.T) {
 
 // Without the header the salvage reads expired entries too. They must bring no removed name back.
 func TestSalvageWithoutHeaderLosesNothing(t *testing.T) {
+	t.Parallel()
 	for seed := int64(1); seed <= 10; seed++ {
 		w := newWorld(t, seed)
 		scramble(w, 1, 150)
@@ -175,6 +176,7 @@ var TryRepair func(s StoreView, undo string) error
 
 // Whatever parts of three ranks' journals are lost, the ranks then agree on who has what.
 func TestRanksServeAfterASalvage(t *testing.T) {
+	t.Parallel()
 	salvageSeeds(t, 24, func(rk *ranks, u *user) {
 		rk.growTree(u, 12)
 		rk.rest()
@@ -183,6 +185,7 @@ func TestRanksServeAfterASalvage(t *testing.T) {
 
 // The same after renames and removals, when the ranks die in the middle of an operation.
 func TestRanksServeAfterASalvageInMidOperation(t *testing.T) {
+	t.Parallel()
 	salvageSeeds(t, 12, func(rk *ranks, u *user) {
 		dirs := rk.growTree(u, 6)[1:]
 		type place struct {
