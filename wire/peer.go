@@ -60,6 +60,8 @@ type Export struct {
 
 	Barrier Epoch  `wire:"optional,5"` // has every fence that the exporter knows of
 	Claims  []byte `wire:"optional,5"` // the record of what evicted clients may reclaim there
+
+	LockTicket uint64 `wire:"optional,5"` // no file lock there has had a higher one
 }
 
 // WireVersion is 3 since bounds below move along.

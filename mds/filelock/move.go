@@ -27,8 +27,11 @@ func (t *Table) Clients() (out []uint64) {
 	return slices.Compact(out)
 }
 
-// pass lifts the counter above a ticket of another rank, which may be of a later epoch.
-func (g *Graph) pass(ticket uint64) {
+// LastTicket is the highest so far. A rank that takes files over must call TicketsAbove with it.
+func (g *Graph) LastTicket() uint64 { return g.ticket }
+
+// TicketsAbove lifts the counter above a ticket of another rank, which may be of a later epoch.
+func (g *Graph) TicketsAbove(ticket uint64) {
 	if ticket > g.ticket {
 		g.ticket, g.last = ticket, max(g.last, ticket|(1<<ticketBits-1))
 	}
@@ -37,7 +40,7 @@ func (g *Graph) pass(ticket uint64) {
 // Arrive installs a lock that is held, or awaited, on an inode that comes from another rank. A waiter has no
 // request yet.
 func (t *Table) Arrive(l wire.FileLock, client uint64, waits bool) error {
-	t.g.pass(l.Ticket)
+	t.g.TicketsAbove(l.Ticket)
 	if waits {
 		return t.declareWaiter(l, client, 0)
 	}

@@ -256,7 +256,7 @@ func (x *export) offer() {
 	msg := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Back: x.Subtrees.Get(in.Ino()) != nil,
 		Parent: x.Subtrees.KnownDir(row.Parent), Name: row.Name, Path: row.Path,
 		Lockers: x.lockClients, Bounds: x.describeBounds(),
-		Barrier: x.Caps.Store.Barrier(), Claims: x.claims}
+		Barrier: x.Caps.Store.Barrier(), Claims: x.claims, LockTicket: x.FileLocks.Graph.LastTicket()}
 	if in.IsDir() {
 		header := *in.Dir().Stored()
 		if d := x.FragOf(); d != nil {

@@ -40,6 +40,7 @@ func (m *Migrator) onOffer(from wire.Rank, msg *wire.Export) {
 	if m.FileLocks.AwaitClients(msg, retry) {
 		return
 	}
+	m.FileLocks.Graph.TicketsAbove(msg.LockTicket) // a successor begins in a later epoch
 	if err := m.Sessions.Absences.Import(msg); err != nil {
 		m.Env.Errorf("mds.%d offers a subtree that cannot be read: %v", from, err)
 		m.send(from, &wire.Imported{Ino: msg.Ino, Attempt: msg.Attempt, Errno: uint32(errno.EIO)})
