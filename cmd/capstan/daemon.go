@@ -111,9 +111,6 @@ func monCmd() *cobra.Command {
 	return cmd
 }
 
-// osdProcs: one lock guards an OSD's core; checksums and copies outside of it use the others.
-const osdProcs = 8
-
 func osdCmd() *cobra.Command {
 	var f confFlags
 	var id int
@@ -132,7 +129,7 @@ func osdCmd() *cobra.Command {
 					return err
 				}
 			}
-			lean.Run(cmd.Context(), osdProcs)
+			lean.Run(cmd.Context(), 0)
 			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
 				return daemon.StartOSD(cmd.Context(), e, id, orSetting(data, c.OSDData), cmp.Or(at, listen, c.OSDListen, netaddr.ForOSD(id)))
 			})

@@ -70,9 +70,9 @@ func (d *Device) checkWritable() error {
 	return err
 }
 
-// OpenDirect opens the same device again, for writes that bypass the page cache.
+// OpenDirect opens the same device again, for reads and writes that bypass the page cache.
 func (d *Device) OpenDirect() (*os.File, error) {
-	fd, err := unix.Open(fmt.Sprint("/proc/self/fd/", d.Fd()), unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(fmt.Sprint("/proc/self/fd/", d.Fd()), unix.O_RDWR|unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open %s for direct I/O: %w", d.Name(), err)
 	}

@@ -85,15 +85,17 @@ func (d osFS) Create(name string) (File, error) {
 func (d osFS) Rename(from, to string) error { return os.Rename(d.path(from), d.path(to)) }
 func (d osFS) Remove(name string) error     { return os.Remove(d.path(name)) }
 
-// OpenDirect opens a file to be written past the page cache (O_DIRECT): bytes, memory and place
+// OpenDirect opens a file to be used past the page cache (O_DIRECT): bytes, memory and place
 // in multiples of the device's blocks. An error where the file system cannot.
 func (d osFS) OpenDirect(name string) (File, error) {
-	f, err := os.OpenFile(d.path(name), os.O_WRONLY|unix.O_DIRECT, 0)
+	f, err := os.OpenFile(d.path(name), os.O_RDWR|unix.O_DIRECT, 0)
 	if err != nil {
 		return nil, err
 	}
 	if syncwrite.BuffersDirectWrites(f) {
-		return &dropBehind{CachedFile: Wrap(f)}, nil
+		buffered := &dropBehind{CachedFile: Wrap(f)}
+		buffered.NoReadAhead()
+		return buffered, nil
 	}
 	return Wrap(f), nil
 }

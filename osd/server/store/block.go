@@ -123,6 +123,8 @@ type blockFile struct {
 	}
 	bad atomic.Uint64
 
+	recent recentReads
+
 	stall   stallWatch
 	syncing sync.Mutex // guards syncErr
 	syncErr error
@@ -172,6 +174,9 @@ func (e *BadBlock) Unwrap() []error { return []error{ErrBadBlock, e.Err} }
 // read fills dst, whole blocks, from physically adjacent refs. It returns the index of the
 // first bad block, or -1.
 func (b *blockFile) read(dst []byte, refs []ref) (bad int, err error) {
+	if b.readCold(dst, refs) {
+		return -1, nil
+	}
 	if _, err := b.f.ReadAt(dst, int64(refs[0].phys)*BlockBytes); err != nil {
 		b.bad.Add(1)
 		return 0, err

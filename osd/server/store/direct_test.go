@@ -24,6 +24,7 @@ type largePages struct {
 
 	mu              sync.Mutex
 	direct, sharing int // writes, and those that share a page with other blocks
+	directReads     int
 }
 
 type largePageFile struct {
@@ -59,6 +60,32 @@ func (f countedFile) WriteAt(p []byte, off int64) (int, error) {
 	}
 	f.dir.mu.Unlock()
 	return f.File.WriteAt(p, off)
+}
+
+func (f countedFile) ReadAt(p []byte, off int64) (int, error) {
+	f.dir.mu.Lock()
+	f.dir.directReads++
+	f.dir.mu.Unlock()
+	return f.File.ReadAt(p, off)
+}
+
+func TestOnlyTheFirstLargeReadBypassesThePageCache(t *testing.T) {
+	dir := t.TempDir()
+	pages := &largePages{FS: crashdisk.OS(dir), unit: BlockBytes}
+	s := mustOpen(t, dir, Options{Create: true, Bytes: 64 << 20, WALBytes: 16 << 20, FS: pages})
+	data := alignedBytes(t, minColdRead, 7)
+	txn := put("o", 1, 0, data)
+	pg := txn.PG
+	noError(t, storetest.Do(s, txn))
+	for i, step := range []struct{ size, direct int }{{BlockBytes, 0}, {len(data), 1}, {len(data), 1}} {
+		got := alignedBytes(t, step.size, 0)
+		_, err := s.Read(pg, "o", 0, got)
+		noError(t, err)
+		if right := bytes.Equal(got, data[:step.size]); !right || pages.directReads != step.direct {
+			t.Errorf("read %d: right data %v, %d direct reads so far", i, right, pages.directReads)
+		}
+	}
+	noError(t, s.Close())
 }
 
 func alignedBytes(t *testing.T, n int, value byte) []byte {
