@@ -39,7 +39,7 @@ func (f finishing) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out
 	if err != nil {
 		return status(err)
 	}
-	return f.created(&in.InHeader, name, e, f.c.OpenCreated(e.Ino, in.Flags), nil, out)
+	return f.created(in, name, e, f.c.OpenCreated(e.Ino, in.Flags), nil, out)
 }
 
 func (f finishing) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {

@@ -250,9 +250,11 @@ func (fs *fileSystem) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { retu
 // ---- files -----------------------------------------------------------------------------
 
 // openFlags: a handle is cached or direct for all its life (F8): direct where somebody else
-// may be writing, and for O_APPEND, never with parallel direct writes (B3, B5).
-func openFlags(f *client.File) uint32 {
+// may be writing, and for O_APPEND (B3, B5). Only with O_DIRECT may writes run side by side (B13).
+func openFlags(f *client.File, flags uint32) uint32 {
 	switch {
+	case f.Direct && flags&(unix.O_DIRECT|unix.O_APPEND) == unix.O_DIRECT:
+		return fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES
 	case f.Direct:
 		return fuse.FOPEN_DIRECT_IO
 	case f.Keep:
@@ -278,7 +280,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 	}
 	out.Fh = fs.addHandle(&in.InHeader, f)
 	fs.opened(out.Fh, in.Flags)
-	out.OpenFlags = openFlags(f)
+	out.OpenFlags = openFlags(f, in.Flags)
 	return fuse.OK
 }
 

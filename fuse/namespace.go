@@ -67,7 +67,7 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name str
 		fs.retryOpen(&in.InHeader, name, e)
 		return fuse.Status(unix.ESTALE)
 	}
-	return fs.created(&in.InHeader, name, e, f, err, out)
+	return fs.created(in, name, e, f, err, out)
 }
 
 func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
@@ -76,10 +76,11 @@ func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fu
 	if st := status(err); st == fuse.ENOSYS {
 		return fuse.ENOTSUP
 	}
-	return fs.created(&in.InHeader, "", e, f, err, out)
+	return fs.created(in, "", e, f, err, out)
 }
 
-func (fs *fileSystem) created(h *fuse.InHeader, name string, e client.Entry, f *client.File, err error, out *fuse.CreateOut) fuse.Status {
+func (fs *fileSystem) created(in *fuse.CreateIn, name string, e client.Entry, f *client.File, err error, out *fuse.CreateOut) fuse.Status {
+	h := &in.InHeader
 	if st := fs.made(h, name, e, err, &out.EntryOut); st != fuse.OK {
 		return st
 	}
@@ -87,6 +88,6 @@ func (fs *fileSystem) created(h *fuse.InHeader, name string, e client.Entry, f *
 	if name != "" {
 		fs.trustCreated(h, e.Ino, &out.EntryOut)
 	}
-	out.OpenFlags = openFlags(f)
+	out.OpenFlags = openFlags(f, in.Flags)
 	return fuse.OK
 }

@@ -1,7 +1,10 @@
 package capstate
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/internal/base/must"
 )
 
@@ -20,7 +23,8 @@ type Use struct {
 	opens                     Opens
 	reads, writes             int
 	parkedReads, parkedWrites int
-	appending                 bool // an append has its turn
+	appending                 bool           // an append has its turn
+	ordered                   []extent.Range // of the other writes that have their turn
 	lastRead, lastWrite       int64
 	footprint                 *Footprint // while the client writes beside other hosts
 }
@@ -104,6 +108,21 @@ func (u *Use) BeginAppend() bool {
 
 // EndAppend gives the turn back.
 func (u *Use) EndAppend() { u.appending = false }
+
+// BeginRange reports whether the caller has got the turn for r. Overlapping writes that reached two
+// objects in different orders would be mixed.
+func (u *Use) BeginRange(r extent.Range) bool {
+	if slices.ContainsFunc(u.ordered, r.Overlaps) {
+		return false
+	}
+	u.ordered = append(u.ordered, r)
+	return true
+}
+
+// EndRange gives the turn back.
+func (u *Use) EndRange(r extent.Range) {
+	u.ordered = slices.DeleteFunc(u.ordered, func(other extent.Range) bool { return other == r })
+}
 
 // LastRead is the time of the last NoteRead, or 0.
 func (u *Use) LastRead() int64 { return u.lastRead }

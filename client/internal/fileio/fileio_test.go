@@ -56,6 +56,18 @@ func TestWriteWaitsForTheOSDsOnlyWithoutFb(t *testing.T) {
 	}
 }
 
+func TestOnlyOverlappingWritesWaitForEachOther(t *testing.T) {
+	run(t, besideOthers, func(w *ct.World, h *inode.Handle) {
+		release := w.Objects.Hold()
+		writes := []*ct.Operation{w.Write(h, "aaaa", 0), w.Write(h, "bbbb", 2), w.Write(h, "cccc", 6)}
+		ct.Equal(w, "sent", w.Objects.Submitted, 2)
+		release()
+		for _, x := range writes {
+			x.Ends(nil)
+		}
+	})
+}
+
 func TestReadJoinsObjectsHolesAndTheBuffer(t *testing.T) {
 	run(t, ct.Sole, func(w *ct.World, h *inode.Handle) {
 		w.Objects.Put(7, 1, "abcd")

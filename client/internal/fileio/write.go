@@ -50,7 +50,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 			in.Changed.Wake()
 		}()
 	}
-	if err := f.Kernel.Write(o, h, data, off, fl); err != nil {
+	if err := f.writeInOrder(o, h, data, off, fl); err != nil {
 		return err
 	}
 	f.Usage.Moved(in, who, 0, len(data))
@@ -63,6 +63,22 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 		}
 	}
 	return nil
+}
+
+// writeInOrder lets a direct write wait for those that overlap it (B13).
+func (f *Files) writeInOrder(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
+	if fl.FromMmap || fl.Cached || fl.Append {
+		return f.Kernel.Write(o, h, data, off, fl)
+	}
+	in, r := h.Inode, extent.At(off, len(data))
+	for !in.Use.BeginRange(r) {
+		if err := in.Wait(o, op.ForTurn); err != nil {
+			return err
+		}
+	}
+	defer in.Changed.Wake()
+	defer in.Use.EndRange(r)
+	return f.Kernel.Write(o, h, data, off, fl)
 }
 
 // pause is how long a buffered write is held back, so that write-back keeps up.

@@ -24,7 +24,7 @@ const (
 	ForRange               // a write range that the rank must extend
 	ForJournal             // the rank's journal
 	ForObjects             // the OSDs
-	ForTurn                // an append of this mount that comes first
+	ForTurn                // a write of this mount that comes first
 	ForKernel              // an invalidation that the kernel has not finished
 	ForRate                // a rate limit
 	kinds
@@ -64,7 +64,7 @@ func (r Reason) Owner() string {
 	case ForObjects:
 		return fmt.Sprintf("the OSDs: objects of ino %v", r.Ino)
 	case ForTurn:
-		return fmt.Sprintf("an append of this mount to ino %v that came first", r.Ino)
+		return fmt.Sprintf("a write of this mount to ino %v that came first", r.Ino)
 	case ForRate:
 		return r.Limit.String()
 	case ForKernel:

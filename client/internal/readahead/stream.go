@@ -12,7 +12,8 @@ import (
 const (
 	// plainWindow is how far a handle reads ahead, unless two stripes are longer or the link needs more.
 	plainWindow = 8 << 20
-	// kernelWindow is what the kernel reads ahead itself, in requests that may overtake each other.
+	// kernelWindow is the least that the kernel reads ahead itself, in two requests that may overtake
+	// each other.
 	kernelWindow = 256 << 10
 )
 
@@ -101,7 +102,7 @@ func (c *Cache) Plan(file **File, s *Stream, r *Read) (p Plan) {
 	window = min(window, limit/4/streams) + uint64(c.extraAhead())/streams
 	var slack uint64
 	if r.Page {
-		slack = kernelWindow
+		slack = max(kernelWindow, 2*r.Len())
 	}
 	first, fetchedTo := s.next == 0, s.ahead
 	ahead := s.advance(r.Range, slack, window)
