@@ -59,6 +59,7 @@ func (c *Client) HoldsWriteLock(f *File) bool {
 // LockTickets lists the process and the ticket of each lock that this client holds on ino.
 func (c *Client) LockTickets(ino wire.Ino, fn func(*wire.FileLock)) {
 	c.cached(ino, func(in *inode.Inode) {
+		c.locks.Return(ino, in) // the next lock then gets a higher ticket
 		for l := range in.Locks.All() {
 			fn(&l)
 		}

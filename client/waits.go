@@ -78,6 +78,8 @@ type Metrics struct {
 
 	SampleHit    uint64 // bytes that ReadPath has found in memory
 	SampleMemory int64
+
+	LocalLocks uint64 // locks and unlocks that needed no rank
 }
 
 // Stats of a mount, for people and tests.
@@ -157,6 +159,7 @@ func (c *Client) Metrics() Metrics {
 	m.Dirty = c.dirtyFiles(o)
 	disk := c.files.Disk.Stats()
 	m.DiskHit, m.DiskMissed, m.DiskStored, m.DiskErrors, m.Woken = disk.Hit, disk.Missed, disk.Stored, disk.Errors, c.walk.Dormant.Woken.Load()
+	m.LocalLocks = c.locks.Local.Load()
 	samples := c.samples.Stats()
 	m.SampleHit, m.SampleMemory = samples.Hit, samples.Memory
 	m.PrefetchUsed, m.PrefetchWasted = c.walk.Bytes()

@@ -182,6 +182,8 @@ func (d *dispatcher) Message(o *op.Op, s *session.Session, m wire.Message) {
 		c.caps.Usage.OnAsk(s, m)
 	case *wire.LockProbe:
 		c.locks.OnProbe(s, m)
+	case *wire.LocksRecall:
+		c.locks.OnRecall(o, s, m)
 	case *wire.LockQueued:
 		c.locks.OnQueued(s, m)
 	case *wire.LocksLeave:

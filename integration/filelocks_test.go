@@ -24,6 +24,7 @@ import (
 // fileLock is a row of `capstan locks --json`.
 type fileLock struct {
 	Kind    string
+	Start   uint64
 	Ticket  uint64
 	Waiting bool
 	Told    bool

@@ -28,6 +28,9 @@ func (r *Rank) initFileLocks() {
 	r.locks = locksvc.New(locksvc.Deps{Pipeline: r.requests, Peers: r.peers,
 		Graph:       filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong),
 		WithinScope: r.guard.WithinScope, Released: capHost{r}.Released})
+	if r.cfg.Wrong == 0 { // a mount would grant locks without the seeded bugs
+		r.locks.DelegateBelow = r.cfg.MaxFileLocks
+	}
 	r.sessions.Locks = r.locks
 }
 

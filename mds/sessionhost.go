@@ -91,6 +91,8 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 		r.leases.OnAck(s, m)
 	case *wire.LockProbeAck:
 		r.locks.OnProbeAck(s, m.Seq)
+	case *wire.LocksReturn:
+		r.locks.OnReturn(s, m)
 	case *wire.LockCancel:
 		r.recovery.CancelLock(s, m.Tid)
 		r.locks.Cancel(s, m.Tid)

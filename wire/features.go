@@ -18,4 +18,7 @@ const (
 	ClientDiskCache                               // wants InodeStat.ContentVersion
 	ClientSnapshots                               // reads Cap.Keep and InodeStat.Origins
 	ClientOwners                                  // obeys the limits of users and groups, and lets only administrators set them
+
+	// ClientLockDelegation reads Reply.LocksDelegated and answers LocksRecall.
+	ClientLockDelegation
 )

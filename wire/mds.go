@@ -33,6 +33,8 @@ const (
 	TLockProbe
 	TLockProbeAck
 	TAtimeNotice
+	TLocksRecall
+	TLocksReturn
 )
 
 func init() {
@@ -440,6 +442,8 @@ type Reply struct {
 
 	// MissedSnapshot answers ReqReclaim. It names the newest snapshot that lacks the reclaimed change.
 	MissedSnapshot string `wire:"optional,5"`
+	// LocksDelegated answers a setlk. The client may grant the file's locks until its LocksReturn.
+	LocksDelegated bool `wire:"optional,5"`
 }
 
 // Attr is what stat shows.

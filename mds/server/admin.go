@@ -74,7 +74,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("client-levels", ask(func(*mds.Rank, json.RawMessage) (any, error) { return d.clientLevels(), nil }))
 	reg.Register("client-clocks", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.ClientClocks(), nil }))
 	reg.Register("caps", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpCaps(word(args)) }))
-	reg.Register("locks", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpLocks(word(args)) }))
+	reg.Register("locks", ask(func(_ *mds.Rank, args json.RawMessage) (any, error) { return d.dumpLocks(word(args)) }))
 	reg.Register("why", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return d.waits(word(args)) }))
 	reg.Register("long-waits", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return d.withState(r.LongWaits()), nil }))
 	reg.Register("path", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.PathOfDir(word(args)) }))

@@ -5,6 +5,7 @@ package filelock
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
@@ -26,16 +27,21 @@ type Locks struct {
 	Requests *request.Sender
 	// Drain returns when UnlockOwner has been called for every file of an inode that was closed before.
 	Drain func(wire.Ino)
+	// Local counts the locks and unlocks under a delegation.
+	Local atomic.Uint64
 
 	coming map[*session.Session][]*move // changed by exclusive operations
 
-	mu      lock.Leaf
-	unlocks map[wire.Ino][]*request.Call // unanswered, and nobody waits for them
+	mu          lock.Leaf
+	unlocks     map[wire.Ino][]*request.Call // unanswered, and nobody waits for them
+	parked      map[wire.Ino]bool            // among those files; see noteParkedUnlocks
+	delegations map[wire.Ino]delegation
 }
 
 // NewCall returns one for a lock request. It is recorded in the order of the replies, so that the next
 // holder of the rank hears of either the lock or its waiter at every moment. in may be nil.
 func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
+	l.Return(r.Ino, in)
 	cl := l.Requests.New(r)
 	var weakened []wire.FileLock
 	var version uint64
@@ -55,6 +61,9 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 				in.Locks.Grant(in.LockMirror(), had)
 			}
 		}
+		if cl.Reply.LocksDelegated {
+			l.accept(cl.Req.Ino, in, delegation{cl.Session, cl.Reply.Lock.Ticket})
+		}
 		if lk = cl.Req.Lock; cl.Abandoned && cl.Reply.Errno == 0 && lk.Type != wire.LockUnlock {
 			lk.Type, lk.Wait = wire.LockUnlock, false
 			l.Unlock(cl.Req.Ino, in, lk)
@@ -68,8 +77,11 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 	in := h.Inode
 	in.Ref()
 	defer in.Unref()
-	if err := l.order(o, in.Ino); err != nil || h.Lost() != nil {
+	if err := l.order(o, in.Ino, lk); err != nil || h.Lost() != nil {
 		return cmp.Or(err, op.ErrLost)
+	}
+	if l.setLocally(in, lk) {
+		return nil
 	}
 	if lk.Wait && o.Progress != nil && o.Progress.Stage == mountstate.Locking {
 		lk.Ticket = 1 // any ticket tells the rank that a cancel must free the place that it has kept
@@ -116,9 +128,13 @@ func (l *Locks) cancel(o *op.Op, cl *request.Call) bool {
 
 // Get returns the first lock that stands against lk; its type is Unlock if none does.
 func (l *Locks) Get(o *op.Op, in *inode.Inode, lk wire.FileLock) (wire.FileLock, error) {
-	if err := l.order(o, in.Ino); err != nil {
+	if err := l.order(o, in.Ino, lk); err != nil {
 		return wire.FileLock{}, err
 	}
+	if _, local := l.decidesLocally(in, lk); local {
+		return wire.FileLock{Type: wire.LockUnlock}, nil
+	}
+	l.Return(in.Ino, in)
 	m, err := l.Requests.Ask(o, &wire.Request{Op: wire.OpGetlk, Ino: in.Ino, Lock: lk})
 	if err != nil {
 		return wire.FileLock{}, err
@@ -128,6 +144,9 @@ func (l *Locks) Get(o *op.Op, in *inode.Inode, lk wire.FileLock) (wire.FileLock,
 
 // Unlock sends an unlock for which no request of the kernel waits. in may be nil.
 func (l *Locks) Unlock(ino wire.Ino, in *inode.Inode, lk wire.FileLock) {
+	if in != nil && l.setLocally(in, lk) {
+		return
+	}
 	var saved *mountstate.Lock
 	if l.Env.State != nil {
 		saved = l.Env.State.Locks.Add(heldlocks.Record(ino, &lk))
@@ -140,6 +159,7 @@ func (l *Locks) Unlock(ino wire.Ino, in *inode.Inode, lk wire.FileLock) {
 	l.mu.Lock()
 	if l.unlocks == nil {
 		l.unlocks = map[wire.Ino][]*request.Call{}
+		l.parked = map[wire.Ino]bool{}
 	}
 	l.unlocks[ino] = append(l.unlocks[ino], cl)
 	l.mu.Unlock()
@@ -159,13 +179,19 @@ func (l *Locks) forget(cl *request.Call) {
 		l.unlocks[ino] = rest
 	} else {
 		delete(l.unlocks, ino)
+		delete(l.parked, ino)
 	}
 }
 
-// order keeps a request behind the unlocks of closed files. With several ranks the session's order is
-// not enough: the request would overtake an unlock that is redirected.
-func (l *Locks) order(o *op.Op, ino wire.Ino) error {
-	if len(l.Sessions.All()) == 1 {
+// order keeps a request behind the unlocks of closed files. The session's order is not always enough. The
+// request would overtake an unlock that is redirected or parked. And after a failover a waiter is
+// restored before any unlock is resent, which would then drop its owner's new lock.
+func (l *Locks) order(o *op.Op, ino wire.Ino, lk wire.FileLock) error {
+	sameOwner := func(cl *request.Call) bool { return cl.Req.Lock.Owner == lk.Owner }
+	l.mu.Lock()
+	mustWait := l.parked[ino] || slices.ContainsFunc(l.unlocks[ino], sameOwner)
+	l.mu.Unlock()
+	if len(l.Sessions.All()) == 1 && !mustWait {
 		return nil
 	}
 	return l.awaitUnlocks(o, ino)
@@ -213,7 +239,8 @@ func (l *Locks) OnQueued(s *session.Session, m *wire.LockQueued) {
 // So whichever of the two ranks dies, the one that owns the files hears of the locks.
 type move struct {
 	*wire.LocksLeave
-	from *session.Session
+	from     *session.Session
+	declared bool // at least once
 }
 
 // OnLeave begins a move. The files may have come from a third rank that has not said so yet.
@@ -222,11 +249,13 @@ func (l *Locks) OnLeave(s *session.Session, m *wire.LocksLeave) {
 		return
 	}
 	for _, ino := range m.Inos {
-		if in := l.Inodes.Get(ino); in != nil {
+		in := l.Inodes.Get(ino)
+		if in != nil {
 			l.Requests.HeardAt(in, s)
 		}
+		l.Return(ino, in)
 	}
-	to, mv := l.Sessions.With(m.To), &move{m, s}
+	to, mv := l.Sessions.With(m.To), &move{LocksLeave: m, from: s}
 	if l.coming == nil {
 		l.coming = map[*session.Session][]*move{}
 	}
@@ -236,8 +265,11 @@ func (l *Locks) OnLeave(s *session.Session, m *wire.LocksLeave) {
 	}
 }
 
-// ForgetMoves follows an eviction.
-func (l *Locks) ForgetMoves() { l.coming = nil }
+// Evicted forgets the moves and the delegations.
+func (l *Locks) Evicted() {
+	l.coming = nil
+	l.delegations = nil
+}
 
 // DeclareMoves tells a rank with which a session begins, or begins again, of the locks that may come.
 func (l *Locks) DeclareMoves(to *session.Session) {
@@ -250,6 +282,15 @@ func (l *Locks) DeclareMoves(to *session.Session) {
 	})
 	for _, mv := range l.coming[to] {
 		l.declare(to, mv)
+	}
+}
+
+// Reconnected declares the moves that began while the session waited for the answer to its reconnect.
+func (l *Locks) Reconnected(to *session.Session) {
+	for _, mv := range l.coming[to] {
+		if !mv.declared {
+			l.declare(to, mv)
+		}
 	}
 }
 
@@ -272,6 +313,7 @@ func (l *Locks) waiters(to *session.Session, mv *move) (waits []wire.ReconnectLo
 
 func (l *Locks) declare(to *session.Session, mv *move) {
 	const perMessage = 1000
+	mv.declared = true
 	var locks []wire.ReconnectLock
 	for _, ino := range mv.Inos {
 		if in := l.Inodes.Get(ino); in != nil && in.At == mv.from {

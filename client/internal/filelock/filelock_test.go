@@ -89,6 +89,23 @@ func TestRequestsAndProbesWaitForTheUnlockOfAClose(t *testing.T) {
 	})
 }
 
+// The rank parks such an unlock, and a request that overtook it could be refused.
+func TestUnlockThatCrossesADelegationIsNotOvertaken(t *testing.T) {
+	run(t, func(w *ct.World, s scene) {
+		x := s.set(wire.LockWrite, false)
+		first := w.Asked(wire.OpSetlk)
+		w.Alone(func(*op.Op) { s.l.UnlockOwner(s.h.Inode, 6, false) })
+		unlock := w.Asked(wire.OpSetlk)
+		w.Reply(first, wire.Reply{Lock: wire.FileLock{Ticket: 3}, LocksDelegated: true})
+		x.Ends(nil)
+		ct.Equal(w, "returned", ct.One[*wire.LocksReturn](w).Locks, []wire.FileLock{taken})
+		s.set(wire.LockWrite, false).Waits()
+		ct.None[*wire.Request](w)
+		w.Reply(unlock, wire.Reply{})
+		ct.Equal(w, "request", w.Asked(wire.OpSetlk).Lock.Type, wire.LockWrite)
+	})
+}
+
 func TestImporterHearsOfLocksUntilTheFileHasMoved(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
 		importer := w.Session(1)

@@ -58,6 +58,28 @@ func less(a, b *held) bool {
 // Empty reports whether there is no lock.
 func (s *Set) Empty() bool { return s.tree == nil }
 
+// Len counts the locks.
+func (s *Set) Len() int {
+	if s.tree == nil {
+		return 0
+	}
+	return s.tree.Len()
+}
+
+// Conflicts reports whether another owner's lock stands against the request l. It visits all locks.
+func (s *Set) Conflicts(l wire.FileLock) bool {
+	if l.Type == wire.LockUnlock {
+		return false
+	}
+	for h := range s.All() {
+		overlaps := h.Flock == l.Flock && (l.Flock || h.Start <= l.End && l.Start <= h.End)
+		if overlaps && h.Owner != l.Owner && (h.Type == wire.LockWrite || l.Type == wire.LockWrite) {
+			return true
+		}
+	}
+	return false
+}
+
 // HasWriteLock reports whether any owner has an exclusive lock.
 func (s *Set) HasWriteLock() bool { return s.writes > 0 }
 

@@ -75,6 +75,7 @@ func (r *Recovery) Declare(s *session.Session, d *session.Declaration) {
 	if !s.Usable() {
 		r.Lapsed(s, true) // the old holder may have given those caps to others
 	}
+	r.Locks.ForgetDelegations(s)
 	r.Locks.DeclareMoves(s)
 	for in := range r.Inodes.All {
 		if in.LeasesFrom(s) {
@@ -95,6 +96,7 @@ func (r *Recovery) Declare(s *session.Session, d *session.Declaration) {
 
 // Reconnected sends the updates that found no open session.
 func (r *Recovery) Reconnected(s *session.Session) {
+	r.Locks.Reconnected(s)
 	for in := range r.Inodes.All {
 		if in.At == s && r.Inodes.Active.Has(in) {
 			in.Cap.ForgetReported()
@@ -148,7 +150,7 @@ func (r *Recovery) Evicted(o *op.Op, inherit bool) {
 	r.Redial()
 	r.Quotas.Reset()
 	r.Data.Reset()
-	r.Locks.ForgetMoves()
+	r.Locks.Evicted()
 	var trusted []*inode.Inode
 	for in := range r.Inodes.All {
 		r.Caps.Void(in, true)

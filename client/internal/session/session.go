@@ -16,7 +16,7 @@ import (
 // Features are announced to every rank.
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
 	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
-	wire.ClientOwners
+	wire.ClientOwners | wire.ClientLockDelegation
 
 // State is how far a session has come on its link.
 type State uint8
@@ -144,7 +144,7 @@ func (s *Session) concernsFewInodes(m wire.Message) bool {
 	switch m := m.(type) {
 	case *wire.Reply: // ESTALE may send the request elsewhere
 		return m.Errno != uint32(syscall.ESTALE) && m.Quota == nil
-	case *wire.Safe, *wire.CapGrant, *wire.LeaseRevoke, *wire.AtimeNotice:
+	case *wire.Safe, *wire.CapGrant, *wire.LeaseRevoke, *wire.AtimeNotice, *wire.LocksRecall:
 		return true
 	}
 	return false

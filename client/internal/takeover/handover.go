@@ -43,7 +43,11 @@ type Mount struct {
 // time out, and writes the buffers back.
 func (m *Mount) Prepare(ctx context.Context) (err error) {
 	var until int64
-	m.Env.Exclusively(func(*op.Op) { m.Env.Leaving, until, err = true, m.Env.State.NamesUntil, m.resumable() })
+	m.Env.Exclusively(func(*op.Op) {
+		m.Env.Leaving = true
+		m.Locks.ReturnAll()
+		until, err = m.Env.State.NamesUntil, m.resumable()
+	})
 	if err == nil {
 		err = m.awaitNames(ctx, until)
 	}

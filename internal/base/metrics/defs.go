@@ -173,6 +173,7 @@ var Defs = []Def{
 	d("mount_batch_memory_bytes", Gauge, "mount", "Memory of queued items and unread results."),
 	d("mount_batch_cache_bytes", Gauge, "mount", "Memory of the results that batch reads keep for the next epoch."),
 	d("mount_batch_cache_hit_bytes_total", Counter, "mount", "File data that batch reads have found there."),
+	d("mount_local_locks_total", Counter, "mount", "File locks and unlocks that the mount has granted without a rank."),
 	d("mount_revokes_open", Gauge, "mount", "Revokes in progress."),
 	d("mount_caps_valid_seconds", Gauge, "mount", "Session validity left; negative when expired."),
 	d("mount_sessions_total", Counter, "mount", "Sessions opened; rises after an eviction."),

@@ -34,7 +34,7 @@ var table = []struct {
 	{wire.KindMDS, wire.RoleClient, []wire.Type{
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,
 		wire.TCapUpdate, wire.TCapRelease, wire.TCapBusy, wire.TLeaseAck,
-		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck, wire.TSessionResume, wire.TQuotaRelease,
+		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck, wire.TLocksReturn, wire.TSessionResume, wire.TQuotaRelease,
 		wire.TAwaitingSafe, wire.TUsageReport}},
 	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
 	{wire.KindMDS, wire.RoleDaemon, []wire.Type{

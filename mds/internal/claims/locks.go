@@ -11,8 +11,8 @@ func (l *Ledger) locksUnknown(a *record.Absence) bool {
 	return a.Unknown && a.Fence > max(l.floor, l.lockFloor)
 }
 
-// watches reports whether an absent client may have had a lock on a file.
-func (l *Ledger) watches(ino wire.Ino) bool { return l.anyLock || l.watched[ino] > 0 }
+// WatchesLocks reports whether an absent client may have had a lock on a file.
+func (l *Ledger) WatchesLocks(ino wire.Ino) bool { return l.anyLock || l.watched[ino] > 0 }
 
 func rangeOf(lock wire.FileLock, at wire.Epoch) record.LockedRange {
 	r := record.LockedRange{Flock: lock.Flock, Exclusive: lock.Type != wire.LockRead, At: at}
@@ -86,7 +86,7 @@ func (l *Ledger) forgetUnwatchedLocks() {
 func (l *Ledger) Locked(ino wire.Ino, lock wire.FileLock, barrier wire.Epoch) *record.Claims {
 	use, known := l.locks[ino]
 	switch {
-	case !l.watches(ino), recorded(use, rangeOf(lock, l.newest)):
+	case !l.WatchesLocks(ino), recorded(use, rangeOf(lock, l.newest)):
 		return nil
 	case !known && l.watched[ino] == 0 && len(l.locks) >= MaxUses:
 		return &record.Claims{LockFloor: l.newest}

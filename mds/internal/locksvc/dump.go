@@ -29,10 +29,18 @@ type FileLockInfo struct {
 	Told    bool   `json:"told,omitempty"` // its client knows its place: the next rank will too
 }
 
-// Dump lists the grants and queues of a file.
+// KindDelegation is the only entry of a file whose locks a mount grants itself.
+const KindDelegation = "delegation"
+
+// Dump lists the grants and queues of a file. If they are delegated, the next tick recalls them.
 func (x *Service) Dump(in *cache.Inode) (list []FileLockInfo) {
 	if table(in) == nil {
 		return nil
+	}
+	if d := x.delegations.byFile[in]; d != nil {
+		x.expireForDump(d)
+		whole := filelock.Held{Owner: filelock.Owner{Client: d.session.ID()}, Type: wire.LockWrite, End: filelock.EOF}
+		return []FileLockInfo{x.info(KindDelegation, whole)}
 	}
 	for _, kind := range []string{"fcntl", "flock"} {
 		for _, h := range table(in).Held(kind == "flock") {
@@ -61,6 +69,11 @@ func (x *Service) info(kind string, h filelock.Held) FileLockInfo {
 
 // Blockers names the holders that a queued request waits for, or else the head of its queue.
 func (x *Service) Blockers(q *request.Request) (list []waits.Blocker) {
+	if d := x.delegations.byFile[q.In]; d != nil && (q.Op == wire.OpSetlk || q.Op == wire.OpGetlk) {
+		s := d.session
+		return []waits.Blocker{{Kind: "file-lock", Client: s.Name(), Host: s.Mount(), Ino: q.Ino.String(),
+			Text: s.Mount() + ", which has been granting the file's locks and must return them"}}
+	}
 	if !x.Queued(q) {
 		return nil
 	}

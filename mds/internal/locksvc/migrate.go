@@ -64,6 +64,7 @@ func (x *Service) Resumed(s *sessions.Session) {
 			x.Sessions.Send(s, 0, 0, m)
 		}
 	}
+	x.recallFromSuccessor(s)
 }
 
 // Thaw undoes Freeze after an export has failed.

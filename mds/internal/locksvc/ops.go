@@ -17,7 +17,7 @@ func (x *Service) plan(q *request.Request, lock func(*locker.Lock)) (e errno.Cod
 	if q.In, e = q.Inode(q.Ino); e != errno.OK {
 		return e
 	}
-	if x.AwaitImports(q) {
+	if x.AwaitImports(q) || x.awaitReturn(q) {
 		return errno.Parked
 	}
 	lock(&q.In.Lock[cache.LockFlock])
@@ -61,6 +61,7 @@ func (x setlk) Apply(q *request.Request) errno.Code {
 		rep.Lock.Ticket = ticket
 		q.DependOn(&q.In.Stamp)
 		x.noteLock(q)
+		rep.LocksDelegated = x.delegate(q, ticket)
 		return q.Reply(rep)
 	case filelock.Conflict:
 		t.Holders(q.Lock, client, x.noteRefusal)

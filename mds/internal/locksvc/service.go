@@ -30,6 +30,8 @@ type Deps struct {
 	WithinScope func(s *sessions.Session, done func(subtree.Place)) func(subtree.Place)
 	// Released reports that a file has lost its last lock.
 	Released func(*cache.Inode)
+	// DelegateBelow is the number of locks that a client must not reach by its delegations.
+	DelegateBelow int
 }
 
 // Service holds the file locks of one rank.
@@ -44,6 +46,8 @@ type Service struct {
 	tellAt  timer.Timer
 	probes  probes
 	yields  yields
+
+	delegations delegations
 
 	newestCall int64 // the latest calledAt of any waiter
 
@@ -61,12 +65,14 @@ type client struct {
 	leaving      []*wire.LocksLeave // of exports that may still be running
 	refusedAt    int64              // when one of its locks first made a request fail while it was stale
 	probeOverdue bool
+	delegations  []*delegation
 }
 
 // New registers setlk and getlk with the pipeline. Nothing is granted before Restore.
 func New(d Deps) *Service {
 	x := &Service{Deps: d, waiters: map[uint64]*waiter{}, clients: map[*sessions.Session]*client{},
 		frozen: map[*cache.Inode]wire.Ino{}, offers: map[wire.Ino]offer{}, yields: yields{listed: map[*cache.Inode]bool{}}}
+	x.delegations = delegations{byFile: map[*cache.Inode]*delegation{}, users: soleUsers{}}
 	x.Deadlocks = deadlock.New(waitGraph{x}, &d.Env.Timers, d.Env.Epoch)
 	d.Graph.Freeze()
 	d.Register(wire.OpSetlk, setlk{x})
@@ -82,6 +88,7 @@ func (x *Service) Tick() {
 	x.tellTickets(x.Env.Now + tellTogetherNs)
 	x.expireProbes()
 	x.endYields()
+	x.expireDelegations()
 	if x.Env.Active() {
 		x.Deadlocks.Tick(x.Env.Now)
 	}
@@ -150,6 +157,7 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 		x.files[last].File().LockIndex, x.files[f.LockIndex] = f.LockIndex, x.files[last]
 		f.Locks, x.files = nil, slices.Delete(x.files, last, last+1)
 		delete(x.frozen, in)
+		x.endDelegation(in)
 		x.Cache.Touch(in)
 		x.Released(in)
 	}
@@ -199,6 +207,9 @@ func (x *Service) LockedBy(s *sessions.Session, limit int) (files []wire.Ino, un
 func (x *Service) WantedSince(s *sessions.Session) (since int64) {
 	if c := x.client(s); c.refusedAt > s.LastRenew {
 		since = c.refusedAt
+	}
+	for _, d := range x.client(s).delegations {
+		since = timer.Earliest(since, d.wantedAt)
 	}
 	if len(x.waiters) == 0 || x.Graph.Count(s.ID()) == 0 {
 		return since

@@ -214,6 +214,9 @@ func (x *Absences) NoteLock(in *cache.Inode, lock wire.FileLock) journal.Pos {
 	return x.noted
 }
 
+// WatchesLocks reports whether an absent client may claim a lock on the file.
+func (x *Absences) WatchesLocks(in *cache.Inode) bool { return x.ledger.WatchesLocks(in.Ino()) }
+
 // MayRelock reports whether s may take a lock of its client's evicted session again.
 func (x *Absences) MayRelock(s *Session, in *cache.Inode, lock wire.FileLock) bool {
 	a := x.InheritedBy(s)

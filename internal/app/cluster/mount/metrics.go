@@ -39,6 +39,7 @@ func mountMetrics(cl *client.Client, server *fuse.Server) metrics.Source {
 		k.Put("mount_batch_memory_bytes", float64(batches.Memory))
 		k.Count("mount_batch_cache_hit_bytes_total", m.SampleHit)
 		k.Put("mount_batch_cache_bytes", float64(m.SampleMemory))
+		k.Count("mount_local_locks_total", m.LocalLocks)
 		k.Put("mount_revokes_open", float64(m.Revoking))
 		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
 		k.Count("mount_sessions_total", m.Lives)
