@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // bench is one run, with what earlier workloads leave for later ones.
@@ -61,6 +62,8 @@ var workloads = []workload{
 	{"seq-write", 0, "", (*bench).seqWrite},
 	{"seq-read-warm", 0, "seq-write", (*bench).seqReadWarm},
 	{"seq-read-cold", cold, "seq-write", (*bench).seqRead},
+	{"seq-read-64k-cold", cold, "seq-write", (*bench).seqReadInPieces},
+	{"mmap-rand-cold", cold, "seq-write", (*bench).touchMappedPages},
 	{"scan-4k-append-cold", cold, "seq-write", (*bench).scanAppendable},
 	{"reread-4k", 0, "seq-write", (*bench).rereadReadOnly},
 	{"reread-4k-rdwr", 0, "seq-write", (*bench).rereadReadWrite},
@@ -74,6 +77,7 @@ var workloads = []workload{
 	{"visibility-c2o", twoMounts, "", (*bench).visibilityCloseToOpen},
 	{"create-visibility", twoMounts, "", func(b *bench) (result, error) { return b.createVisibility(0) }},
 	{"create-visibility-neg", twoMounts, "", func(b *bench) (result, error) { return b.createVisibility(2) }},
+	{"stat-then-create", twoMounts, "", (*bench).statThenCreate},
 	{"rename-visibility", twoMounts, "", (*bench).renameVisibility},
 	{"append-2", twoMounts, "", func(b *bench) (result, error) { return b.appendFromBoth(1) }},
 	{"append-2-concurrent", twoMounts, "", func(b *bench) (result, error) { return b.appendFromBoth(2) }},
@@ -84,8 +88,11 @@ var workloads = []workload{
 	{"ckpt-regions", twoMounts, "", checkpoint{shared: true}.run},
 	{"ckpt-interleaved", twoMounts, "", checkpoint{shared: true, interleaved: true}.run},
 	{"ckpt-interleaved-lazy", twoMounts, "", checkpoint{shared: true, interleaved: true, lazy: true}.run},
+	{"ckpt-16", twoMounts, "", func(b *bench) (result, error) { return b.checkpointOfMany(0) }},
+	{"ckpt-16-direct", twoMounts, "", func(b *bench) (result, error) { return b.checkpointOfMany(syscall.O_DIRECT) }},
 	{"fcntl-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("fcntl") }},
 	{"flock-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("flock") }},
+	{"sqlite-select", python, "", (*bench).sqliteSelect},
 	{"dataset-4k-package", python, "", epoch{method: "package", size: smallBlock}.run},
 	{"dataset-4k-threads", python, "", epoch{method: "threads", size: smallBlock}.run},
 	{"dataset-4k-plain", python, "", epoch{method: "plain", size: smallBlock}.run},
