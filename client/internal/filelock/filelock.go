@@ -74,6 +74,9 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 
 // Set takes, changes or drops a lock. A signal ends a wait, and the rank is told so.
 func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
+	if h.Lost() != nil {
+		return op.ErrLost
+	}
 	in := h.Inode
 	in.Ref()
 	defer in.Unref()
