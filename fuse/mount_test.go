@@ -30,14 +30,14 @@ func TestMain(m *testing.M) { leash.Main(m) }
 
 func mount(t testing.TB, opts ...string) *mounted {
 	t.Helper()
-	if _, err := os.Stat("/dev/fuse"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs /dev/fuse and root")
-	}
 	return mountRank(t, fakerank.New(), opts...)
 }
 
 func mountRank(t testing.TB, r *fakerank.Rank, opts ...string) *mounted {
 	t.Helper()
+	if _, err := os.Stat("/dev/fuse"); err != nil || os.Geteuid() != 0 {
+		t.Skip("needs /dev/fuse and root")
+	}
 	return mountAt(t, r, leash.Dir(t, "mnt"), opts...)
 }
 

@@ -430,6 +430,9 @@ func (s *seq) chmod(side int) error {
 		return nil // would follow
 	}
 	mode := []uint32{0o600, 0o644, 0o755, 0o700, 0o4755}[s.rng.IntN(5)]
+	if os.Geteuid() != 0 { // a write would clear setuid, which the model does not follow
+		mode &= 0o777
+	}
 	if want == 0 {
 		if n.kind == 'd' {
 			mode |= 0o700
