@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -78,18 +79,51 @@ func measureJobs(size sizes, out string) results {
 	return r
 }
 
+// measureUnspread runs a load on all three clusters at once. It looks for differences of a tenth, and the
+// speed of a virtual machine changes by more than that within a minute.
+func measureUnspread(size sizes, out string) results {
+	r, _ := begin(size, capstan)
+	rig.Must(os.MkdirAll(out, 0o755))
+	built := peer{name: out + "/unspread.bin"}
+	rig.Build(rig.Source(), "./cmd/capstan", built.name)
+	for _, l := range slices.Repeat(unspreadLoads, size.Rounds) {
+		var running []func()
+		for _, setup := range []string{"8", "4", "1"} {
+			running = append(running, r.startRanks(out+"/unspread-"+setup, built, []rankLoad{l}, setup, size.SettleSeconds))
+		}
+		for _, finish := range running {
+			finish()
+		}
+	}
+	r.Ranks = ranks.Medians(r.Ranks)
+	for i := range r.Ranks {
+		r.Ranks[i].Peer = capstan.name
+	}
+	return r
+}
+
 // runRanks adds the results of bench ranks.
 func (r *results) runRanks(dir string, p peer, loads []rankLoad, setups string, settleSeconds int) {
+	finish := r.startRanks(dir, p, loads, setups, settleSeconds)
+	finish()
+}
+
+func (r *results) startRanks(dir string, p peer, loads []rankLoad, setups string, settleSeconds int) (finish func()) {
 	var only []string
 	for _, l := range loads {
 		only = append(only, l.name)
 	}
-	runAloud(rig.Self, "ranks", "-out", dir, "-peers", p.name, "-only", strings.Join(only, ","), "-runs", setups, "-rounds=1",
+	cmd := rig.Command(rig.Self, "ranks", "-out", dir, "-peers", p.name, "-only", strings.Join(only, ","), "-runs", setups, "-rounds=1",
 		fmt.Sprintf("-settle=%ds", settleSeconds), fmt.Sprintf("-span=%ds", r.Sizes.SpanSeconds),
 		fmt.Sprint("-reuse=", p.isRival())) // its start takes a minute
-	var runs []ranks.Result
-	rig.Must(json.Unmarshal([]byte(rig.Read(ranks.ResultsFile(dir))), &runs))
-	r.Ranks = append(r.Ranks, runs...)
+	cmd.Stdout = os.Stdout
+	wait := rig.Start(cmd)
+	return func() {
+		rig.Must(wait())
+		var runs []ranks.Result
+		rig.Must(json.Unmarshal([]byte(rig.Read(ranks.ResultsFile(dir))), &runs))
+		r.Ranks = append(r.Ranks, runs...)
+	}
 }
 
 // describe asks a rival for its version, or else the binary of the working tree.

@@ -20,6 +20,7 @@ var parts = []part{
 	}},
 	{"ranks", measureRanks, rankSections, "docs/ranks.svg", rankChart},
 	{name: "jobs", measure: measureJobs, sections: []section{{"docs/performance.md", "short jobs", shortRankTable}}},
+	{name: "unspread", measure: measureUnspread, sections: []section{{"docs/performance.md", "unspread loads", unspreadRankTable}}},
 }
 
 // section is the generated text between the lines <!-- figures: NAME --> and <!-- end --> of a page.

@@ -28,6 +28,15 @@ var shortLoads = []rankLoad{
 	{"moving", "A hot spot that moves every 12 s", false},
 }
 
+// unspreadLoads gain nothing from a move, and must lose nothing on more ranks.
+var unspreadLoads = []rankLoad{
+	{"rename", "Renames between the clients' directories", false},
+	{"link", "Hard links between them", false},
+	{"imports", "All clients read one tree", false},
+	{"flat", "All read from one directory", false},
+	{"scan", "Each scans its own trees", false},
+}
+
 func rivalLoads() []rankLoad {
 	return slices.DeleteFunc(slices.Clone(steadyLoads), func(l rankLoad) bool { return !l.rival })
 }
@@ -98,6 +107,10 @@ var ownSetups = []rankSetup{{"capstan", 4, true}, {"capstan", 4, false}, {"capst
 
 func steadyRankTable(r results) string { return rankTable(r, steadyLoads, settledRate, ownSetups...) }
 func shortRankTable(r results) string  { return rankTable(r, shortLoads, wholeRate, ownSetups...) }
+
+func unspreadRankTable(r results) string {
+	return rankTable(r, unspreadLoads, wholeRate, rankSetup{"capstan", 4, false}, rankSetup{"capstan", 8, false})
+}
 
 func rivalRankTable(r results) string {
 	return rankTable(r, rivalLoads(), settledRate, rankSetup{"ceph", 4, false})

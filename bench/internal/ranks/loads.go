@@ -47,8 +47,8 @@ var loads = []load{
 	{name: "moving", changing: true, prepare: builder.moving, work: func(w *worker) {
 		w.create(path(w.top, int(time.Since(w.began)/phaseLength)%phases, w.id))
 	}},
-	{name: "rename", prepare: builder.private, work: func(w *worker) { w.passOn(os.Rename) }},
-	{name: "link", prepare: builder.private, work: func(w *worker) { w.passOn(os.Link) }},
+	{name: "rename", changing: true, prepare: builder.private, work: func(w *worker) { w.passOn(os.Rename) }},
+	{name: "link", changing: true, prepare: builder.private, work: func(w *worker) { w.passOn(os.Link) }},
 	{name: "imports", changing: true, prepare: func(b builder) { b.trees(packages, 4, 4) }, work: (*worker).imports},
 	{name: "flat", changing: true, prepare: builder.flat, work: (*worker).sampleFiles},
 	{name: "scan", changing: true, prepare: func(b builder) { b.trees(scannedTrees*b.clients, 16, 1) }, work: (*worker).scan},

@@ -80,9 +80,9 @@ func Run() {
 			}
 		}
 	})
-	rig.Must(os.WriteFile(ResultsFile(lineup.Out), rig.Get(json.Marshal(medians(results))), 0o644))
+	rig.Must(os.WriteFile(ResultsFile(lineup.Out), rig.Get(json.Marshal(Medians(results))), 0o644))
 	lineup.Report(func(w io.Writer) error {
-		_, err := io.WriteString(w, table(medians(results)))
+		_, err := io.WriteString(w, table(Medians(results)))
 		return err
 	})
 }
@@ -104,8 +104,8 @@ func (r Result) sameRun(other Result) bool {
 	return r.Peer == other.Peer && r.Load == other.Load && r.Ranks == other.Ranks && r.Pinned == other.Pinned
 }
 
-// medians merges the rounds.
-func medians(all []Result) (merged []Result) {
+// Medians merges the rounds.
+func Medians(all []Result) (merged []Result) {
 	for _, r := range all {
 		if slices.ContainsFunc(merged, r.sameRun) {
 			continue
