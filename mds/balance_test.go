@@ -133,6 +133,7 @@ func TestTheBalancerRespectsPinsAndRanksThatStop(t *testing.T) {
 // A directory in which several users make so many names that it keeps one rank busy is several ranks' soon, which says
 // `capstan balance`; they go on in it and miss nothing. When nobody uses it any more it is one rank's again.
 func TestABusyDirectoryIsSharedByRanks(t *testing.T) {
+	t.Parallel()
 	rk := balanced(t, 1, 3)
 	for _, w := range rk.w {
 		w.cfg.BalanceNames, w.r.cfg.BalanceNames = 2, 2

@@ -249,6 +249,7 @@ func TestAsynchronousCreatesReadTheirNamesTogether(t *testing.T) {
 
 // A rank that stops finds all files of its links directories, without reading one of those whole.
 func TestEvacuationReadsLinksDirectoriesInPages(t *testing.T) {
+	t.Parallel()
 	const files = 3000
 	rk := newRanks(t, 1, 2)
 	for _, w := range rk.w {

@@ -160,6 +160,7 @@ func (w *world) collect() {
 // the tree is the one the answers describe. One client works alone, so the model is simply
 // the answers in order; its early answers must survive by being resent.
 func TestCrashAtAnyMomentLosesNothingAnswered(t *testing.T) {
+	t.Parallel()
 	for _, seed := range searchSeeds(t, 200) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			w := newWorld(t, seed)

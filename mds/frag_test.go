@@ -142,6 +142,7 @@ func (f *fragWorld) change(c *client, grow bool) {
 // at any moment, while several clients list it in parts of a few names: each name that was there all the time is
 // shown once, one that was not is not shown. Counts, lookups and fsck agree.
 func TestListingsOfADividedDirectory(t *testing.T) {
+	t.Parallel()
 	var ended int
 	var sum Counts
 	for seed := int64(1); seed <= 40; seed++ {

@@ -12,6 +12,7 @@ import (
 // A rank dies while it takes the many fragments of an emptied directory away, and the client that removed it is gone as
 // well: what is left is a directory in which each name has its fragment.
 func TestACrashAmongTheLastFragments(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	w.cfg.DirSplit, w.cfg.DirMerge = 2, 0
 	w.crash()

@@ -258,6 +258,7 @@ func (rk *ranks) dieSometimes(n int) func(int) bool {
 // Every journal write and every message of a spread is a moment at which one rank or both may die: each name is found by
 // whoever is asked, none twice, and fsck finds nothing.
 func TestASpreadMayEndAnywhere(t *testing.T) {
+	t.Parallel()
 	points := playSpread(t, 0, nil)
 	if points < 40 {
 		t.Fatalf("%d points only", points)

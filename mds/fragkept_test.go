@@ -13,6 +13,7 @@ import (
 // A client gives back its trust in a whole directory and keeps some names, which lie in more fragments than the cache
 // has room for: its answer is heard all the same.
 func TestKeptNamesInMoreFragmentsThanFit(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	w.cfg.DirSplit, w.cfg.DirMerge = 40, 0
 	w.crash()

@@ -71,6 +71,7 @@ func (x *lostTree) misplace(dir wire.Ino, name string, to wire.Ino) {
 // A directory that lost its place has directories of other ranks in it. It comes to a lost+found of the rank that it was, so that the
 // tables of all ranks are still true: everything is served by whom it was, and can be handed over.
 func TestWhatLostItsPlaceKeepsItsRank(t *testing.T) {
+	t.Parallel()
 	for _, sc := range []struct {
 		name string
 		code string

@@ -185,6 +185,7 @@ func (rk *ranks) mendWhenDead() {
 // All ranks die at any moment of a hand-over, or of a change that they make together, and a repair comes before their successors: they
 // go on from there.
 func TestARepairBetweenTwoLivesOfRanks(t *testing.T) {
+	t.Parallel()
 	every := 4
 	if os.Getenv("CAPSTAN_EXPLORE") != "" {
 		every = 1

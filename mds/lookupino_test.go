@@ -13,6 +13,7 @@ import (
 // record, the flush of the directory and that of the index, and comes back with nothing cached
 // that nobody asks for. What was renamed, linked and replaced meanwhile is found where it is.
 func TestNumbersFindTheirInodes(t *testing.T) {
+	t.Parallel()
 	asked, looked := 0, 0
 	for seed := int64(1); seed <= 120; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

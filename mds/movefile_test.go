@@ -12,6 +12,7 @@ import (
 // on the way: they are found under each name, change their names like any other, are counted once, and also when there
 // are more ranks again nobody looks for them where they were.
 func TestLinkedFilesLeaveARankThatStops(t *testing.T) {
+	t.Parallel()
 	points := playFilesLeave(t, 0, nil)
 	if points < 60 {
 		t.Fatalf("%d points only", points)

@@ -35,6 +35,7 @@ func (s scratch) invite() {
 }
 
 func TestOnlyABusyRankPlacesANewDirectory(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name   string
 		before func(scratch)

@@ -10,6 +10,7 @@ import (
 
 // As many ranks as there are may have names of one directory; to who uses it it is one.
 func TestManyRanksShareADirectory(t *testing.T) {
+	t.Parallel()
 	const n = 40
 	rk := newRanks(t, 1, n)
 	u := rk.user()

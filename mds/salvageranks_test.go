@@ -117,6 +117,7 @@ func TestAnInterruptedSalvageIsFinished(t *testing.T) {
 // The ranks die at each point of a migration, or of a rename that involves all three, and one of them
 // loses its journal. The others must not wait for it to tell them the outcome, or believe its answer.
 func TestSalvageEndsWhatWasUnderWay(t *testing.T) {
+	t.Parallel()
 	every := 7 // of the pairs of a point and a rank
 	if os.Getenv("CAPSTAN_EXPLORE") != "" {
 		every = 1
