@@ -39,7 +39,7 @@
 //     user or root. They write, map, truncate, punch, link and rename. They take snapshots, also in
 //     groups, schedule, clone and restore them, purge and undelete files, run the mirror, migrate
 //     directories, and set and exceed quotas. Users try to keep more than their quota in snapshots,
-//     and to delete what root has protected. They also read whole homes in batches. They also
+//     and to delete what root has protected. They lock files, read whole homes in batches, and
 //     upload, download and delete files through an S3 gateway, which suffers no fault itself.
 //  2. Meanwhile five kinds of fault happen, a mount is taken over, and the cluster fills up, in
 //     random order. The test counts operations between these events, so a busy machine only makes
