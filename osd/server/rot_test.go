@@ -28,14 +28,20 @@ func TestARottenRecordIsNoAbsentObject(t *testing.T) {
 	testkit.Await(t, "all replicas", func() bool { return full(maps.OSDMap()) })
 	pg := maps.OSDMap().PGOf(wire.ObjectID{Pool: 2, Name: name})
 	i := int(maps.OSDMap().UpSet(pg)[0])
-	if err := c.osds[i].Close(); err != nil { // its cache goes, and the record is in meta.db
-		t.Fatal(err)
+	// An OSD that starts so slowly that it is dropped returns as a member. Its next start makes it primary.
+	for isPrimary := false; !isPrimary; isPrimary = maps.OSDMap().PGs[pg].Primary == wire.OSDID(i) {
+		if err := c.osds[i].Close(); err != nil { // its cache goes, and the record is in meta.db
+			t.Fatal(err)
+		}
+		c.start(i)
+		if t.Failed() {
+			return
+		}
+		testkit.Await(t, "in sync again", func() bool {
+			m := maps.OSDMap()
+			return m.OSDs[wire.OSDID(i)].Instance == c.osds[i].Instance() && full(m)
+		})
 	}
-	c.start(i)
-	if t.Failed() {
-		return
-	}
-	testkit.Await(t, "primary again", func() bool { return full(maps.OSDMap()) && maps.OSDMap().PGs[pg].Primary == wire.OSDID(i) })
 	f, err := os.OpenFile(fmt.Sprintf("%s/osd.%d/meta.db", c.dir, i), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
