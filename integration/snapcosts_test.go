@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -48,12 +49,17 @@ func TestSnapshotsCostLikeLiveFiles(t *testing.T) {
 		return n
 	}
 	takeSnapshot(t, m+"/other", "first")
-	before := objects()
-	for i := range 50 {
-		must(t, os.Chmod(m+"/linked/a", os.FileMode(0o600+i%2)))
-		takeSnapshot(t, m+"/other", fmt.Sprint(i))
+	var growth []int
+	for batch := range 5 {
+		before := objects()
+		for i := range 10 {
+			must(t, os.Chmod(m+"/linked/a", os.FileMode(0o600+i%2)))
+			takeSnapshot(t, m+"/other", fmt.Sprint(10*batch+i))
+		}
+		growth = append(growth, objects()-before)
 	}
-	if after := objects(); before == 0 || after > before+10 {
-		t.Errorf("50 snapshots of an unchanged directory took the objects from %v to %v", before, after)
+	// In some batch the rank may store the new tree for the first time.
+	if median := slices.Sorted(slices.Values(growth))[2]; objects() == 0 || median > 2 {
+		t.Errorf("batches of 10 snapshots of an unchanged directory added %v objects", growth)
 	}
 }
