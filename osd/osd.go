@@ -221,6 +221,12 @@ type Send struct {
 	CRC    uint32
 }
 
+// OrderedIn returns the PG of a primary's message, which should not overtake the earlier ones of that PG.
+func (s *Send) OrderedIn() (pg wire.PGID, ok bool) {
+	pg, _, _ = route(s.Msg)
+	return pg, fromPrimary(s.Msg)
+}
+
 // Reply answers a client.
 type Reply struct {
 	Conn ConnID

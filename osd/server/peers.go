@@ -27,6 +27,7 @@ type peerLine struct {
 	retryAt time.Time
 	used    bool // since the last closeIdleLines
 	route   route
+	lanes   lanes
 }
 
 // close is called with mu held.
@@ -65,6 +66,9 @@ func (d *Daemon) sendPeer(s *osd.Send) {
 		d.peers[s.To] = p
 	}
 	p.used = true
+	if p.sendOnLane(s) {
+		return
+	}
 	if c := p.route.conn; c != nil {
 		if d.send(c, s) {
 			return

@@ -167,6 +167,7 @@ type NetworkState struct {
 	Problem string        `json:"problem"` // why it has none, though it should
 	Routed  int           `json:"routed"`  // peers that it reaches over the replication network
 	Public  int           `json:"public"`  // other peers
+	Lanes   int           `json:"lanes"`   // further connections to busy peers
 	Failed  []FailedRoute `json:"failed"`
 }
 
@@ -183,6 +184,7 @@ func (d *Daemon) NetworkState() NetworkState {
 	defer d.mu.Unlock()
 	s := NetworkState{Addr: d.repl.addr, Problem: d.repl.problem, Failed: []FailedRoute{}}
 	for id, p := range d.peers {
+		s.Lanes += len(p.lanes.conns)
 		switch {
 		case !d.m.OSDs[id].Up:
 		case p.route.conn != nil:

@@ -80,6 +80,7 @@ func (d *Daemon) takeRoute(c *msgr.Conn, m *wire.OSDRoute, probe bool) {
 }
 
 func (p *peerLine) resetRoute() {
+	p.lanes.close()
 	if p.route.conn != nil {
 		p.route.conn.Close()
 	}
@@ -88,6 +89,7 @@ func (p *peerLine) resetRoute() {
 
 // failRoute falls back to the public network, before the peer is reported for its silence.
 func (p *peerLine) failRoute(cause error) {
+	p.lanes.close()
 	r := &p.route
 	r.conn.Close()
 	if r.pause = min(2*r.pause, maxRoutePause); r.pause == 0 || time.Since(r.madeAt) > maxRoutePause {
@@ -152,6 +154,7 @@ func (p *peerLine) dialRoute(addr string, probes int) {
 		if r.err != nil {
 			d.log.Info().Int32("peer", int32(p.id)).Str("addr", addr).Msg("the replication network works again")
 		}
+		p.lanes.close() // they are on the public network
 		r.conn, r.err, r.madeAt = c, nil, time.Now()
 		r.history = &netprobe.History{}
 	case current:
