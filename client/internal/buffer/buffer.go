@@ -42,6 +42,7 @@ type Buffer struct {
 // byte cannot overtake each other.
 type Object struct {
 	heldBack      bool
+	lent          bool // a reader may still have parts of its memory
 	index         uint64
 	id            wire.ObjectID
 	dirty, flying extent.List
@@ -200,6 +201,9 @@ func (b *Buffer) Land(f *Flight) (n int64, again *Object) {
 	ob := f.object
 	n = int64(ob.flying.Bytes())
 	freed := Usage{-n, -n, -ob.flyingMemory, -ob.flyingMemory}
+	if !ob.lent {
+		ob.flying.Recycle() // a copy of the request that is still queued somewhere fails its checksum
+	}
 	ob.flying, ob.flyingMemory = nil, 0
 	if len(ob.dirty) == 0 {
 		i, _ := b.search(ob.index)
@@ -272,6 +276,7 @@ func (b *Buffer) Parts(r extent.Range) (parts extent.List, all bool) {
 		ob := b.find(s.Index)
 		all = all && ob != nil && extent.Cover(s.Range, ob.dirty, ob.flying)
 		if ob != nil {
+			ob.lent = true
 			parts = ob.dirty.AppendParts(ob.flying.AppendParts(parts, s.Range, s.At), s.Range, s.At)
 		}
 	}
@@ -284,6 +289,7 @@ func (b *Buffer) All() (all extent.List) {
 		return nil
 	}
 	for _, ob := range b.Objects {
+		ob.lent = true
 		for _, e := range slices.Concat(ob.flying, ob.dirty) {
 			for len(e.Data) > 0 { // an extent may span stripe units
 				off := b.layout.FileOffset(ob.index, e.Off)

@@ -1,6 +1,7 @@
 package buffer
 
 import (
+	"bytes"
 	"runtime"
 	"slices"
 	"testing"
@@ -66,5 +67,20 @@ func TestReservationsCountAgainstTheLimit(t *testing.T) {
 	b.Cancel(need)
 	if !op.Fired(third.Freed) || !b.Reserve(need, 0).Fits {
 		t.Error("a cancelled reservation makes no room")
+	}
+}
+
+// A read keeps the buffered parts while it waits for the rest, and their flight may land meanwhile.
+func TestMemoryThatAReaderHasIsNotReused(t *testing.T) {
+	b, _ := newBuffer()
+	write := func(fill byte) { b.Put(bytes.Repeat([]byte{fill}, 1<<20), 0, now, func(*Object) {}) }
+	write('a')
+	parts, _ := b.Parts(extent.At(0, 3))
+	for range 10 {
+		b.Land(b.Launch(b.Objects[0]))
+		write('b')
+	}
+	if got := string(parts[0].Data); got != "aaa" {
+		t.Errorf("the reader sees %q", got)
 	}
 }

@@ -1,7 +1,6 @@
 package extent
 
 import (
-	"bytes"
 	"math"
 	"slices"
 	"sort"
@@ -67,7 +66,7 @@ func (x List) Put(off uint64, data []byte, seq uint64) (List, int) {
 	if len(data) == 0 {
 		return x, 0
 	}
-	e, grew := Extent{off, bytes.Clone(data), min(seq, x[i:j].Oldest())}, len(data)-x[i:j].Bytes()
+	e, grew := Extent{off, clone(data), min(seq, x[i:j].Oldest())}, len(data)-x[i:j].Bytes()
 	return slices.Replace(x, i, j, e), grew
 }
 

@@ -11,6 +11,7 @@
 package writeback
 
 import (
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -157,7 +158,16 @@ func (w *Writer) Send() {
 	if !w.queued.Load() || !w.queued.Swap(false) {
 		return
 	}
-	for _, f := range w.take(&w.outbox) {
+	flights := w.take(&w.outbox)
+	if slices.ContainsFunc(flights, func(f *flight) bool { return f.Bytes >= extent.JoinMax }) {
+		go w.submit(flights) // the kernel holds the file's next write until the reply, so the checksum comes after it
+	} else {
+		w.submit(flights)
+	}
+}
+
+func (w *Writer) submit(flights []*flight) {
+	for _, f := range flights {
 		departure := w.Budget.Depart(w.Env.Now())
 		f.Store.SubmitGranted(f.Object, f.Ops, f.barrier, completion(f.in, f.Object, func(o *op.Op, err error) {
 			stored := f.Bytes

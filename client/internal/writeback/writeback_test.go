@@ -4,6 +4,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/rs/zerolog"
 
@@ -85,7 +86,9 @@ func (s *slowOSD) SubmitGranted(_ wire.ObjectID, ops []wire.ObjOp, _ wire.Epoch,
 }
 
 // Only whole objects are erasure-coded directly. The end of a stream still expires.
-func TestAStreamLeavesInWholeObjects(t *testing.T) {
+func TestAStreamLeavesInWholeObjects(t *testing.T) { synctest.Test(t, streamLeavesInWholeObjects) }
+
+func streamLeavesInWholeObjects(t *testing.T) {
 	const objectBytes, writeBytes = 4 << 20, 1_000_000
 	now := int64(1)
 	env := op.NewEnv(zerolog.Nop(), func() int64 { return now })
@@ -105,6 +108,7 @@ func TestAStreamLeavesInWholeObjects(t *testing.T) {
 		}
 		env.Exclusively(func(o *op.Op) { w.Tick(o, now) })
 		w.Send()
+		synctest.Wait()
 	}
 	if want := []int{objectBytes, objectBytes, objectBytes, 14*writeBytes - 3*objectBytes}; !slices.Equal(osd.sizes, want) {
 		t.Errorf("writes of %v bytes, want %v", osd.sizes, want)
