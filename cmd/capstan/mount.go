@@ -153,6 +153,7 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 	log.Info().Str("mountpoint", mnt).Int("pid", os.Getpid()).Msg("mounted")
 	proc.NotifyParent(mnt, nil)
 	lean.Processors(ctx, 0) // with an idle one, each request would wake a second thread
+	lean.CollectBuffersEarly()
 	go lean.ReleaseWhenIdle(ctx)
 	select {
 	case <-ctx.Done():

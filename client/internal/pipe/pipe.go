@@ -6,7 +6,8 @@ import "time"
 const (
 	// gain lets the rate grow while the amount in flight is what limits it.
 	gain = 6
-	// The rate is measured over one latency, or this long at least.
+	// The rate is measured over the time that a transfer takes, with its wait in queues, or this long at
+	// least. An OSD answers all writes of a commit at once, which in a shorter time looks like a fast link.
 	minInterval = int64(10 * time.Millisecond)
 	// forgetAfter this long without a transfer, the rate is measured anew.
 	forgetAfter = int64(5 * time.Second)
@@ -35,13 +36,14 @@ func (p *Meter) Begin(now int64) (alone bool) {
 // behind the window, which would then justify ever more of itself.
 func (p *Meter) End(bytes int, began, now int64, alone bool) {
 	p.inFlight--
-	if took := now - began; p.latency == 0 || took < p.latency {
+	took := now - began
+	if p.latency == 0 || took < p.latency {
 		p.latency = took
 	} else if alone {
 		p.latency += (min(took, 2*p.latency) - p.latency) / 4
 	}
 	p.bytes += int64(bytes)
-	if now-p.since >= max(p.latency, minInterval) {
+	if now-p.since >= max(took, minInterval) {
 		p.rate = max(float64(p.bytes)/float64(now-p.since), p.rate*15/16)
 		p.since, p.bytes = now, 0
 	}
