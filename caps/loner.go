@@ -68,6 +68,15 @@ type LonerTimes struct {
 	Quantum int64 // least length of a turn
 }
 
+// quantum is longer among writers of interleaved records. Their programs wait for the whole file, and
+// each turn ends with a flush during which nobody writes.
+func (t LonerTimes) quantum(next *Record) int64 {
+	if next.Wanted.Has(FileWr|FileBuffer) && next.Wanted&(FileShared|FileExcl) == 0 {
+		return 3 * t.Quantum
+	}
+	return t.Quantum
+}
+
 // maxStriders is the most writers of interleaved records that take turns. Only one writes at a
 // time, so the wait grows with their number. The limit is an estimate.
 const maxStriders = 4
@@ -186,7 +195,7 @@ func (l *Ledger) turn(now int64, t LonerTimes) (uint64, int64) {
 		// would never get on.
 		until := l.since + t.Linger
 		if l.Served(now); l.phase != chosen {
-			until = l.since + t.Quantum
+			until = l.since + t.quantum(next)
 		}
 		if now < until {
 			return l.client, until

@@ -386,3 +386,16 @@ func TestT6AnAskLastsUntilItIsServed(t *testing.T) {
 		t.Fatal("its turn", c)
 	}
 }
+
+func TestWritersOfInterleavedRecordsTakeLongerTurns(t *testing.T) {
+	const strider = FileWr | FileBuffer
+	l := &Ledger{}
+	l.Put(&Record{Client: 1, Wanted: strider, Pending: strider})
+	l.Put(&Record{Client: 2, Wanted: strider})
+	l.SetLoner(1, 100)
+	l.Served(100)
+	l.Ask(2)
+	if c, again := l.Ideal(false, 115, LonerTimes{Linger: 1000, Quantum: 10}); c != 1 || again != 130 {
+		t.Errorf("client %d has the turn until %d", c, again)
+	}
+}
