@@ -139,7 +139,6 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	plain := s.attach(o)
 	go s.serve()
 	s.warmPoll(plain)
-	s.raiseReadAhead()
 	if s.fs.places.top == innerRootNode {
 		if err := exposeInnerRoot(s.point.dir); err != nil {
 			s.abortFailed()

@@ -2,9 +2,11 @@ package integration
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"os"
 	"testing"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -31,25 +33,21 @@ func TestAWriterThatFollowsTheBlockSizeSendsFewRequests(t *testing.T) {
 	}
 }
 
-func TestAReaderOfSmallPiecesSendsFewRequests(t *testing.T) {
-	const mib = 16
+// A larger read-ahead would save a sequential reader requests, and cost each of these loads as much.
+func TestAPageFaultReadsLittle(t *testing.T) {
+	const size = 16 << 20
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	writer, mnt := c.Mount(), c.Mount()
-	must(t, os.WriteFile(writer+"/f", make([]byte, mib<<20), 0o644))
-	c.Must("sync", writer)
+	must(t, writeSynced(writer+"/f", bytes.Repeat([]byte{1}, size)))
 	f, err := os.Open(mnt + "/f")
 	must(t, err)
-	piece := make([]byte, 64<<10)
-	for range mib << 20 / len(piece) {
-		_, err := f.Read(piece)
-		must(t, err)
-	}
-	must(t, f.Close())
-	most := 2 * mib
-	if unix.Access("/sys/class/bdi", unix.W_OK) != nil { // the kernel keeps its read-ahead of 128 KiB
-		most = 9 * mib
-	}
-	if n := mountCounter(t, c, mnt, "mount_requests_total", `"READ"`); n == 0 || n > most {
-		t.Errorf("%d MiB took %d READ requests", mib, n)
+	mapped, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ, unix.MAP_SHARED)
+	must(t, err)
+	loaded := mapped[size/2]
+	resident := make([]byte, size/os.Getpagesize())
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mapped[0])), size, uintptr(unsafe.Pointer(&resident[0])))
+	must(t, errors.Join(unix.Munmap(mapped), f.Close()))
+	if read := bytes.Count(resident, []byte{1}) * os.Getpagesize(); errno != 0 || loaded != 1 || read == 0 || read > 256<<10 {
+		t.Errorf("a load gave %d and read %d bytes; mincore: %v", loaded, read, errno)
 	}
 }
