@@ -61,7 +61,7 @@ func (b *bench) touchMappedPages() (res result, err error) {
 }
 
 // checkpointOfMany has eight writers on each mount interleave records in a file that has its size already.
-func (b *bench) checkpointOfMany(flags int) (result, error) {
+func (b *bench) checkpointOfMany(flags int) (res result, err error) {
 	const writers, recordBytes = 16, 100 << 10
 	records := max(b.bigMiB*largeBlock/recordBytes/writers, 1)
 	file, err := b.share(fmt.Sprint("many", flags), func(path string) error {
@@ -70,16 +70,21 @@ func (b *bench) checkpointOfMany(flags int) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
+	var fds [writers]int
+	for i := range fds {
+		if fds[i], err = open(file[i%2], unix.O_WRONLY|flags); err != nil {
+			return res, err
+		}
+		defer closeInto(&err, fds[i])
+	}
 	aligned, err := unix.Mmap(-1, 0, recordBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return result{}, err
 	}
 	copy(aligned, noise(recordBytes))
-	res, err := b.measure(writers, func(w *worker) error {
-		return withFile(file[w.id%2], unix.O_WRONLY|flags, func(fd int) error {
-			err := w.repeat(records, func(i int) error { return pwrite(fd, aligned, int64(i*writers+w.id)*recordBytes) })
-			return errors.Join(err, fsync(fd))
-		})
+	res, err = b.measure(writers, func(w *worker) error {
+		err := w.repeat(records, func(i int) error { return pwrite(fds[w.id], aligned, int64(i*writers+w.id)*recordBytes) })
+		return errors.Join(err, fsync(fds[w.id]))
 	})
 	return res, errors.Join(err, unix.Munmap(aligned))
 }

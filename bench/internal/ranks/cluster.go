@@ -91,10 +91,8 @@ func (c *cluster) run(l load) Result {
 	l.prepare(builder{c, filepath.Join(c.peer.Dir, "mnt-a", top)})
 	c.remount("mnt-a") // which returns its caps
 	settle := warmUp
-	if c.balanced() {
-		time.Sleep(rest)
-	}
 	if c.balanced() || l.changing {
+		time.Sleep(rest) // with one rank too, or its timed flushes would fall into another part of the run
 		settle = c.settle
 	}
 
