@@ -96,7 +96,7 @@ func (b *Balancer) choose(mono int64, ranks []Rank) (*Plan, string) {
 	stays := s.divide()
 	why := s.move()
 	why = cmp.Or(s.dropSmallGains(), stays, why)
-	if len(s.p.Moves) == 0 {
+	if len(s.p.Moves) == 0 && slices.ContainsFunc(ranks, func(r Rank) bool { return r.Missing }) {
 		s = b.newDeal(mono, ranks)
 		s.relieveCaches()
 	}
