@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -46,7 +47,8 @@ func TestRateLimits(t *testing.T) {
 	}
 	defer stop()
 	for i, mnt := range web {
-		f, err := os.Create(filepath.Join(mnt, fmt.Sprint(i)))
+		// Older kernels would answer the reads from their page cache, which no limit covers.
+		f, err := os.OpenFile(filepath.Join(mnt, fmt.Sprint(i)), os.O_RDWR|os.O_CREATE|syscall.O_DIRECT, 0o644)
 		must(t, err)
 		defer func() { must(t, f.Close()) }()
 		buf := make([]byte, block)
