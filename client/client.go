@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/client/internal/atime"
+	"github.com/capstan-fs/capstan/client/internal/borrow"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
@@ -88,6 +89,7 @@ type Client struct {
 	atimes   *atime.Times
 	trim     *trim.Trimmer
 	files    *fileio.Files
+	loans    *borrow.Loans
 	walk     *prefetch.Walker
 	locks    *filelock.Locks
 	names    *namespace.Namespace
@@ -288,6 +290,7 @@ func (c *Client) tick(last, period int64) (now int64) {
 	c.changes.Tick(o, now)
 	c.caps.Tick(o, now)
 	c.walk.Tick(o, now)
+	c.loans.Tick(o, now)
 	c.walk.Dormant.Tick(o, now)
 	c.samples.Tick(now)
 	for _, s := range c.sessions.All() {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/atime"
+	"github.com/capstan-fs/capstan/client/internal/borrow"
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
@@ -101,6 +102,9 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	c.sessions, c.inodes, c.requests, c.caps, c.store, c.data = sessions, inodes, requests, caps, store, data
 	c.quotas, c.changes, c.permit, c.atimes, c.trim.Prefetch = quotas, changes, permit, atimes, c.walk
 
+	c.loans = &borrow.Loans{Caps: caps}
+	requests.Read = c.loans.Read
+
 	env.Wrong = cfg.Wrong
 	env.BeforeWait = sessions.BeforeWait
 	// Messages and object writes are queued under the locks, and leave here.
@@ -174,6 +178,10 @@ func (d *dispatcher) Message(o *op.Op, s *session.Session, m wire.Message) {
 			c.walk.Dormant.Trim(s, int(m.Max/4*3))
 		}
 		c.trim.OnRecall(s, m)
+	case *wire.LoanOffer:
+		c.loans.OnOffer(s, m)
+	case *wire.LoanNotice:
+		c.loans.OnNotice(s, m)
 	case *wire.QuotaNotice:
 		c.quotas.OnNotice()
 	case *wire.QuotaRecall:

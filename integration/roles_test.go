@@ -33,8 +33,8 @@ var messageRoles = []struct {
 	{"mon", wire.RoleClient, "MonSubscribe MonCommand RateReport"},
 	{"osd", wire.RoleClient, "OSDOp SpaceRequest OSDGoodbye"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
-		LockCancel LocksComing LockProbeAck LocksReturn SessionResume QuotaRelease AwaitingSafe UsageReport`},
-	{"mds", wire.RoleDaemon, "QuotaNotice CountOwners"},
+		LockCancel LocksComing LockProbeAck LocksReturn LoanReturn SessionResume QuotaRelease AwaitingSafe UsageReport`},
+	{"mds", wire.RoleDaemon, "QuotaNotice CountOwners PageFetch Page PageNotice"},
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},
 	{"osd", wire.RoleAdmin, "PGScrub PGList PGLook"},
@@ -51,7 +51,8 @@ var messageRoles = []struct {
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
 		PGLooked SpaceGrant SessionOpened SessionResumed SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
-		Evicted LockQueued LocksLeave Redirect Parted LockProbe LocksRecall AtimeNotice QuotaRecall UsageAsk RateGrant ProbePlan`},
+		Evicted LockQueued LocksLeave Redirect Parted LockProbe LocksRecall AtimeNotice QuotaRecall UsageAsk RateGrant ProbePlan
+		LoanOffer LoanNotice`},
 }
 
 func roleMaySend(t *testing.T, role wire.Role, daemon string, typ wire.Type) bool {

@@ -5,6 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
+	"github.com/capstan-fs/capstan/mds/internal/readreplica"
 	"github.com/capstan-fs/capstan/mds/internal/rebalance"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,6 +15,10 @@ func (r *Rank) initBalancer() {
 		Watch: !r.cfg.Balance, Spread: r.cfg.BalanceNames}
 	r.balancer = rebalance.New(cfg, rebalance.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers, Load: r.heat,
 		Migrator: r.migrator, Pins: r.placer, Path: r.replicas.Ancestors.Path, Distribute: r.distributor.StartWith})
+	r.readReplicas = readreplica.New(readreplica.Config{IntervalNs: r.cfg.BalanceNs, MinLoad: r.balancer.MinLoad(),
+		MaxCaps: r.cfg.budget().Caps()}, r.requests, r.peers)
+	r.balancer.OnLoads = r.readReplicas.SetLoads
+	r.quotas.Notifying = r.caps.Publication.Outdate // pages name each inode's quota
 	r.delegate.BeforeFilling = r.balancer.BeforeFilling
 	r.ops.Placement = struct {
 		*migrate.Migrator

@@ -49,6 +49,9 @@ type Gauges struct {
 
 	Absent int    // evicted sessions whose clients may still reclaim
 	Losses uint64 // that mounts have reported since the rank started
+
+	Loans                                        int    // under which clients use read replicas of this rank
+	ReplicaAnswers, ReplicaRefusals, Withdrawals uint64 // since the rank started
 }
 
 // Gauges counts what the rank has in memory.
@@ -68,6 +71,10 @@ func (r *Rank) Gauges() Gauges {
 	}
 	g.Absent = r.sessions.Absences.Len()
 	g.Losses = r.losses.Count()
+	replicas := r.readReplicas.Counts()
+	g.Loans = replicas.Loans
+	g.ReplicaAnswers, g.ReplicaRefusals = replicas.Answered, replicas.Refused
+	g.Withdrawals = replicas.Withdrawn
 	g.JournalBytes = r.log.Size()
 	return g
 }

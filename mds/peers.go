@@ -23,7 +23,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	if r.env.State == clustermap.RankStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
-	if r.locks.Handle(ev.Rank, ev.Msg) || r.guard.Handle(ev.Rank, ev.Msg) {
+	if r.locks.Handle(ev.Rank, ev.Msg) || r.guard.Handle(ev.Rank, ev.Msg) || r.readReplicas.Handle(ev.Rank, ev.Msg) {
 		return
 	}
 	starts := replica.Starts(ev.Msg)

@@ -25,6 +25,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/quota"
+	"github.com/capstan-fs/capstan/mds/internal/readreplica"
 	"github.com/capstan-fs/capstan/mds/internal/rebalance"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
@@ -94,6 +95,8 @@ type Rank struct {
 	txns      *crossrank.Manager
 	ops       *ops.Server
 	delegate  *delegate.Service
+
+	readReplicas *readreplica.Service
 
 	recovery *recovery.Recovery
 	explain  *diag.Explainer

@@ -79,6 +79,8 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 		r.caps.OnUpdate(s, m)
 	case *wire.CapRelease:
 		r.caps.OnRelease(s, m)
+	case *wire.LoanReturn:
+		r.caps.Publication.OnReturn(s, m)
 	case *wire.QuotaRelease:
 		r.quotas.OnRelease(s, m)
 	case *wire.UsageReport:

@@ -123,6 +123,7 @@ func (r *Rank) background() {
 	r.runDamage()
 	r.runPreservation()
 	r.delegate.Run()
+	r.readReplicas.Run()
 	r.requests.ReleaseThrottled()
 	r.quotas.Run()
 	r.settleIf(r.env.Active() && r.balancer.Run())

@@ -21,4 +21,6 @@ const (
 
 	// ClientLockDelegation reads Reply.LocksDelegated and answers LocksRecall.
 	ClientLockDelegation
+	// ClientLoans answers LoanOffer.
+	ClientLoans
 )

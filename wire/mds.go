@@ -254,12 +254,15 @@ const (
 	OpSnapEdit // takes Request.Snap: Dir, ID, and Protect or Clone
 	// OpSnapGroup is OpSnapCreate with SnapRequest.Group. An older rank would ignore that field.
 	OpSnapGroup
+
+	// OpReadReplica takes Request.Replica. It gives the Entries after Cookie, or that of Name if it exists.
+	OpReadReplica
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
 	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit",
-	"snap-group"}
+	"snap-group", "read-replica"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -382,7 +385,8 @@ type Request struct {
 
 	Job string `wire:"optional,4"` // of the caller, while a rank counts usage
 
-	Relocked Relocked `wire:"optional,5"` // with ReqReclaim
+	Relocked Relocked     `wire:"optional,5"` // with ReqReclaim
+	Replica  *ReplicaRead `wire:"optional,5"`
 }
 
 // Relocked says whether an evicted client has got all its file locks back. A lock may guard any file. So a
@@ -444,6 +448,8 @@ type Reply struct {
 	MissedSnapshot string `wire:"optional,5"`
 	// LocksDelegated answers a setlk. The client may grant the file's locks until its LocksReturn.
 	LocksDelegated bool `wire:"optional,5"`
+	// ReplicaSeq answers OpReadReplica: the last withdrawal that the replica knows of.
+	ReplicaSeq uint64 `wire:"optional,5"`
 }
 
 // Attr is what stat shows.

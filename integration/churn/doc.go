@@ -74,6 +74,7 @@
 // The model has no file times, ACLs, locks or layouts. The differential test compares the first
 // three. Snapshots are taken only of a whole home or of all homes. `revoke_deadline` is two
 // minutes, so that load evicts nobody. The balancer acts on the least load, in the homes that have no pin.
+// Read replicas do so in all homes.
 //
 // # Add an operation
 //

@@ -51,6 +51,7 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"purge", 2, rootOnly, oneHome, purge},
 	{"migrate", 1, rootOnly, oneHome, migrate},
 	{"jobs", 4, ownerOnly, oneHome, startJobs},
+	{"read-storm", 3, rootOnly, oneHome, readStorm},
 	{"locks", 3, rootOnly, oneHome, lockOften},
 	{"batch", 6, anybody, oneHome, batchRead},
 	{"mapping", 4, ownerOnly, oneHome, storeToMapping},

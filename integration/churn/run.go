@@ -49,6 +49,7 @@ func run(t *testing.T, seed uint64) []string {
 		d.checkCompressed()
 	}
 	d.checkEverything()
+	d.logSpread()
 	d.logf("destroying two disks")
 	d.disaster()
 	d.logf("done")

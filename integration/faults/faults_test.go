@@ -123,7 +123,8 @@ var (
 const expiryCycles = 30
 
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
-	cl := newCluster(t, "-o restart", site.Options{Disks: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: absence.Settings,
+	settings := "mds_balance_min_load = 1\n" + absence.Settings // two ranks then place directories and serve replicas
+	cl := newCluster(t, "-o restart", site.Options{Disks: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: settings,
 		Limit: time.Duration(20+2*cycles) * time.Minute})
 	defer cl.ExplainFailure()
 	if pool != replicated {

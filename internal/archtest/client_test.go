@@ -13,7 +13,7 @@ var clientComponents = []string{
 	"inode",
 	"request loss usage",
 	"capability atime permission filelock",
-	"dormant",
+	"dormant borrow",
 	"inline reply trim prefetch",
 	"writeback delegation",
 	"quota recovery",

@@ -13,7 +13,7 @@ var rankLayers = []string{
 	"load cache update purge dirfrag subtree",
 	"replica rstat census snaptable cover holds",
 	"confine claims sessions issuer recall losses",
-	"request ranktest guard deadlock locksvc quota",
+	"request ranktest guard deadlock locksvc quota readreplica",
 	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement newdirs rebalance retire",
 	"snapvisit cut snapread snaptrim snapadmin",

@@ -24,6 +24,7 @@ type Result struct {
 	Evicted, Unjudged, Sums, SumsJudged                       int
 	Virtual                                                   int64
 	Print                                                     uint64 // of the times of all that happened: the same for the same run
+	ReplicaReads, Borrowed                                    int
 	Snapshots, ObjectErrors, Placed                           int
 }
 

@@ -233,6 +233,9 @@ func (in *node) moveTo(s *session) {
 	if in.at == s {
 		return
 	}
+	if in.cap.id != 0 {
+		in.at.capEnded(in.ino)
+	}
 	in.at = s
 	if in.cap.id != 0 {
 		in.voidShared(true)

@@ -491,7 +491,7 @@ func (d *daemon) make(ranges []uint64, newRank func(mds.Config) *mds.Rank) {
 		Rank: d.rank, Instance: d.inst, Incarnation: journal.Incarnation(in.Assigned), MetaPool: metaPool, DataPool: dataPool,
 		ObjectSize: 1 << 12, Create: !in.Created, InoRanges: ranges, Barrier: max(in.FencedAt, d.osdmap.Epoch), Epoch: in.Assigned, QuietUntil: d.quiet,
 		ValidityNs: w.validity, RevokeNs: w.revoke, GraceNs: w.grace, NestLagNs: 100 * ms, LingerNs: w.linger, SafeRideNs: w.linger,
-		SegmentBytes: w.segment, MaxSegments: 3, CacheBytes: w.cache, LogLevel: w.logLevel(), Balance: w.balance, BalanceNames: w.balanceNames, BalanceNs: 100 * ms, BalanceGain: 0.01, BalanceLoad: 0.001, Faults: w.opt.Faults, Wrong: w.opt.Wrong, Check: w.opt.Walk,
+		SegmentBytes: w.segment, MaxSegments: 3, CacheBytes: w.cache, LogLevel: w.logLevel(), Balance: w.balance || w.opt.Loans, BalanceNames: w.balanceNames, BalanceNs: 100 * ms, BalanceGain: 0.01, BalanceLoad: 0.001, Faults: w.opt.Faults, Wrong: w.opt.Wrong, Check: w.opt.Walk,
 		DirSplit: w.dirSplit, DirMerge: 1, ExportNames: w.exportNames, GrantBatch: w.grantBatch,
 	})
 	w.res.Lives++

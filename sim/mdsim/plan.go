@@ -165,6 +165,15 @@ var jobsClass = class{"jobs", func(w *World) {
 	w.only(bCrash, bFreeze, bRanks)
 }}
 
+// readsClass mostly reads, so that read replicas have work.
+var readsClass = class{"reads", func(w *World) {
+	w.mix[doLookup], w.mix[doList], w.mix[doStat], w.mix[doForget] = 100, 100, 100, 10
+	w.mix[doChmod], w.mix[doPin], w.mix[doMove] = 12, 1, 0
+	w.balanceNames, w.nclients, w.things, w.calm = 0, 4, 1000, 3*second
+	w.pace = 10 * ms
+	w.killJournal, w.killSend, w.killPeer = 0, 0, 0.001
+}}
+
 // drawPlan: first what all classes share, then what the class says.
 func (w *World) drawPlan() {
 	pick := func(v ...int64) int64 { return v[w.rng.IntN(len(v))] }
@@ -210,7 +219,7 @@ func (w *World) drawPlan() {
 }
 
 func (w *World) class() class {
-	for _, c := range []class{regionsClass, delegatedClass, jobsClass} {
+	for _, c := range []class{regionsClass, delegatedClass, jobsClass, readsClass} {
 		if w.opt.Class == c.name {
 			return c
 		}

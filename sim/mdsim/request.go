@@ -30,7 +30,9 @@ func (c *client) start(r *wire.Request, rec *record, done func(*wire.Reply)) *ca
 	if in := c.nodes[r.Ino]; in != nil {
 		s = in.at
 	}
-	c.startOn(s, cl)
+	if !s.askReplica(cl) {
+		c.startOn(s, cl)
+	}
 	return cl
 }
 

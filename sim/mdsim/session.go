@@ -90,6 +90,7 @@ const (
 // times of validity.
 type session struct {
 	inos inoRange
+	loan *loan
 
 	c     *client
 	num   wire.Rank
@@ -136,7 +137,7 @@ func (c *client) sessionWith(r wire.Rank) *session {
 func (s *session) usable() bool { return s.c.w.now < s.valid }
 
 func (s *session) send(tid wire.Tid, m wire.Message) {
-	if s.link != nil {
+	if s.link != nil && !s.withholds(m) {
 		s.link.toDaemon(uint64(tid), m)
 	}
 }
@@ -194,7 +195,7 @@ func (s *session) connect(d *daemon) {
 	}
 	s.state = sessOpening
 	s.openSent = c.w.now
-	s.send(0, &wire.SessionOpen{Features: features, Instance: c.inst, Host: "sim", Previous: c.previous})
+	s.send(0, &wire.SessionOpen{Features: c.features(), Instance: c.inst, Host: "sim", Previous: c.previous})
 }
 
 func (s *session) unlink() {
@@ -386,6 +387,10 @@ func (s *session) hear(m wire.Message) {
 		}
 	case *wire.Recall:
 		c.trim(s, int(m.Max))
+	case *wire.LoanOffer:
+		s.onOffer(m)
+	case *wire.LoanNotice:
+		s.onLoanNotice(m)
 	case *wire.LockQueued:
 		if cl := s.reads[m.Tid]; cl != nil {
 			cl.req.Lock.Ticket = m.Ticket
@@ -428,7 +433,7 @@ func (s *session) sendReconnect() {
 	}
 	s.sayAllComing()
 	s.inos.next = s.inos.end
-	m := &wire.Reconnect{Features: features, Instance: c.inst, Oldest: s.oldest()}
+	m := &wire.Reconnect{Features: c.features(), Instance: c.inst, Oldest: s.oldest()}
 	for _, in := range c.all {
 		if in.at == s || in.partsAt(s) { // a new holder knows of no lease
 			in.dropLeases()
@@ -455,5 +460,5 @@ func (s *session) sendReconnect() {
 			s.send(k.tid, r)
 		}
 	}
-	s.send(0, &wire.Reconnect{Features: features, Instance: c.inst, Oldest: s.oldest(), Last: true})
+	s.send(0, &wire.Reconnect{Features: c.features(), Instance: c.inst, Oldest: s.oldest(), Last: true})
 }

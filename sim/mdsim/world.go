@@ -31,6 +31,7 @@ type Options struct {
 	// BeforeStep, if set, gets a rank before each of its steps.
 	BeforeStep func(*mds.Rank)
 	Owners     bool // usage is also counted by owner
+	Loans      bool // clients use read replicas
 	Snapshots  bool // clients also take and delete snapshots
 
 	// ObjectErrors is the share of the ranks' operations, on any object but a journal's, that fail with EIO.

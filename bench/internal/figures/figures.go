@@ -30,7 +30,7 @@ func Run() {
 	dir := flag.String("out", "/var/tmp/capstan-figures", "`directory` for the clusters and the results")
 	tiny := flag.Bool("tiny", false, "try the command with tiny sizes, and write the pages under -out")
 	again := flag.Bool("again", false, "measure nothing, and write the pages from the last results")
-	only := flag.String("only", "", "one `part` of the figures: peers, ranks, jobs or unspread")
+	only := flag.String("only", "", "one `part` of the figures: peers, ranks, jobs, reads or unspread")
 	rig.Parse()
 	out := rig.Get(filepath.Abs(*dir))
 	source := rig.Source()
@@ -40,7 +40,7 @@ func Run() {
 	}
 	chosen := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return *only != "" && p.name != *only })
 	if len(chosen) == 0 {
-		rig.Failf("-only: there is no part %q; there are peers, ranks, jobs and unspread", *only)
+		rig.Failf("-only: there is no part %q; there are peers, ranks, jobs, reads and unspread", *only)
 	}
 	for _, p := range chosen {
 		for _, s := range p.sections { // a lost marker should not cost a whole run

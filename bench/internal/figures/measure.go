@@ -79,6 +79,12 @@ func measureJobs(size sizes, out string) results {
 	return r
 }
 
+func measureReads(size sizes, out string) results {
+	r, _ := begin(size, capstan)
+	r.runRanks(out+"/reads", capstan, readLoads, "1,4,8", size.SettleSeconds)
+	return r
+}
+
 // measureUnspread runs a load on all three clusters at once. It looks for differences of a tenth, and the
 // speed of a virtual machine changes by more than that within a minute.
 func measureUnspread(size sizes, out string) results {

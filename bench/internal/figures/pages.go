@@ -20,6 +20,7 @@ var parts = []part{
 	}},
 	{"ranks", measureRanks, rankSections, "docs/ranks.svg", rankChart},
 	{name: "jobs", measure: measureJobs, sections: []section{{"docs/performance.md", "short jobs", shortRankTable}}},
+	{name: "reads", measure: measureReads, sections: []section{{"docs/performance.md", "read storms", readRankTable}}},
 	{name: "unspread", measure: measureUnspread, sections: []section{{"docs/performance.md", "unspread loads", unspreadRankTable}}},
 }
 

@@ -32,6 +32,10 @@ var shortLoads = []rankLoad{
 var unspreadLoads = []rankLoad{
 	{"rename", "Renames between the clients' directories", false},
 	{"link", "Hard links between them", false},
+}
+
+// readLoads are served by read replicas, and measured from their start.
+var readLoads = []rankLoad{
 	{"imports", "All clients read one tree", false},
 	{"flat", "All read from one directory", false},
 	{"scan", "Each scans its own trees", false},
@@ -110,6 +114,10 @@ func shortRankTable(r results) string  { return rankTable(r, shortLoads, wholeRa
 
 func unspreadRankTable(r results) string {
 	return rankTable(r, unspreadLoads, wholeRate, rankSetup{"capstan", 4, false}, rankSetup{"capstan", 8, false})
+}
+
+func readRankTable(r results) string {
+	return rankTable(r, readLoads, wholeRate, rankSetup{"capstan", 4, false}, rankSetup{"capstan", 8, false})
 }
 
 func rivalRankTable(r results) string {

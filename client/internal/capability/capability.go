@@ -224,6 +224,7 @@ func (m *Manager) MoveTo(in *inode.Inode, s *session.Session) {
 	}
 	m.Void(in, true)
 	m.Forget(in)
+	in.At.CapEnded(in.Ino)
 	in.At = s
 	in.Changed.Wake()
 	if in.Used() {

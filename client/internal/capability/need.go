@@ -46,7 +46,7 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		} else if in.Holds(n.Bits) && !in.Changes.EarlyTruncate() || n.ForPages && in.Kernel.Draining() {
 			return nil
 		}
-		if in.Cap.ID() == 0 && in.At.IsOpen() { // after an eviction
+		if (in.Cap.ID() == 0 || in.Borrowed()) && in.At.IsOpen() { // the first: after an eviction
 			if err := m.Requests.Run(o, &wire.Request{Op: wire.OpOpen, Ino: in.Ino, Want: n.Bits | in.Wanted()}); err != nil {
 				return err
 			}

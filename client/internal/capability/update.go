@@ -82,12 +82,12 @@ func (m *Manager) hideGrowth(u *wire.CapUpdate) {
 	}
 }
 
-// Update sends one, if there is a cap.
+// Update sends one, if the rank knows of a cap.
 func (m *Manager) Update(in *inode.Inode) { m.askRange(in, 0) }
 
 func (m *Manager) askRange(in *inode.Inode, size uint64) {
 	c := &in.Cap
-	if c.ID() == 0 {
+	if c.ID() == 0 || in.Borrowed() {
 		return
 	}
 	u := m.NewUpdate(in)

@@ -56,6 +56,9 @@ func (in *Inode) HeldStill() bool {
 	return in.StatAhead.Holds(in.At, in.table.Env.Now) && in.Usable() && !in.Used()
 }
 
+// Borrowed reports whether the cap came from a read replica, and its rank has no record of it yet.
+func (in *Inode) Borrowed() bool { return in.At.Lent(in.Cap.ID()) }
+
 // HasFs reports whether Fs is issued.
 func (in *Inode) HasFs() bool { return in.Cap.Issued().Has(caps.FileShared) }
 

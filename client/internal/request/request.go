@@ -3,8 +3,10 @@
 package request
 
 import (
+	"context"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -33,6 +35,8 @@ type Sender struct {
 	HeardAt func(in *inode.Inode, s *session.Session) bool
 	// PagesWait: READs for the kernel's pages wait for Fr, so a stat need not make a writer flush.
 	PagesWait bool
+	// Read may run a lookup or a listing in place of Do, and otherwise returns nil. It may be nil.
+	Read func(*op.Op, *wire.Request) (*Call, error)
 
 	moves atomic.Uint64 // counts own changes that make replies in flight outdated
 }
@@ -79,9 +83,9 @@ func (cl *Call) Replacer() wire.Ino { return cl.replacer }
 // one, or a rename that another rank has answered.
 func (cl *Call) Predates(dir *inode.Inode) bool { return dir.Dir != nil && cl.moves < dir.Dir.Moved }
 
-// PredatesFs reports whether the reply, from another rank, may be older than the directory's Fs.
+// PredatesFs reports whether the reply may be older than the directory's Fs, which another rank has sent.
 func (cl *Call) PredatesFs(dir *inode.Inode) bool {
-	return cl.Session != dir.At && cl.gen != dir.AsDir().Names.Gen()
+	return (cl.Session != dir.At || dir.Borrowed()) && cl.gen != dir.AsDir().Names.Gen()
 }
 
 // Outdate makes the replies in flight predate a change of dir that has been queued or answered.
@@ -187,6 +191,20 @@ func (s *Sender) Finish(o *op.Op, cl *Call) error {
 	return syscall.Errno(cl.Reply.Errno)
 }
 
+// FinishWithin is Finish that abandons the call after a short time, with context.DeadlineExceeded.
+func (s *Sender) FinishWithin(o *op.Op, cl *Call, limit time.Duration) error {
+	o.Blocked(cl.Reason(), func() {
+		select {
+		case <-cl.Done:
+		case <-time.After(limit):
+		}
+	})
+	if !op.Fired(cl.Done) && cl.abandon(o) {
+		return context.DeadlineExceeded
+	}
+	return s.Finish(o, cl)
+}
+
 // abandon reports false if the call has ended after all.
 func (cl *Call) abandon(o *op.Op) bool {
 	defer o.SetExclusive(o.SetExclusive(true))
@@ -202,6 +220,11 @@ func (cl *Call) abandon(o *op.Op) bool {
 
 // Do runs a request. The caller releases the call.
 func (s *Sender) Do(o *op.Op, r *wire.Request) (*Call, error) {
+	if s.Read != nil && (r.Op == wire.OpLookup || r.Op == wire.OpReaddir) {
+		if cl, err := s.Read(o, r); cl != nil {
+			return cl, err
+		}
+	}
 	cl := s.Send(o, r)
 	return cl, s.Finish(o, cl)
 }

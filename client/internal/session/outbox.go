@@ -128,6 +128,10 @@ func (s *Session) flushSoon() {
 func (s *Session) Release(ino wire.Ino, id uint64, mseq, seq uint32) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.Lent(id) {
+		return len(s.releases)
+	}
+	s.loan.noteEnded(ino)
 	s.releases = append(s.releases, wire.ReleasedCap{Ino: ino, CapID: id, Mseq: mseq, IssueSeq: seq})
 	return len(s.releases)
 }

@@ -34,11 +34,11 @@ var table = []struct {
 	{wire.KindMDS, wire.RoleClient, []wire.Type{
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,
 		wire.TCapUpdate, wire.TCapRelease, wire.TCapBusy, wire.TLeaseAck,
-		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck, wire.TLocksReturn, wire.TSessionResume, wire.TQuotaRelease,
+		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck, wire.TLocksReturn, wire.TLoanReturn, wire.TSessionResume, wire.TQuotaRelease,
 		wire.TAwaitingSafe, wire.TUsageReport}},
 	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
 	{wire.KindMDS, wire.RoleDaemon, []wire.Type{
-		wire.TQuotaNotice, wire.TCountOwners, wire.TProbe,
+		wire.TQuotaNotice, wire.TCountOwners, wire.TPageFetch, wire.TPage, wire.TPageNotice, wire.TProbe,
 		wire.TPeerHello, wire.TExport, wire.TImported, wire.TExportEnd, wire.TExportAsk, wire.TImportEnded,
 		wire.TGiveBack, wire.TKept, wire.THandOn, wire.TSums, wire.TSumsTaken, wire.TSumsAsk, wire.TSumsSaid,
 		wire.TRankLoad, wire.TMoveDir, wire.TMoveEnded, wire.TSpreadDir, wire.TLocksAsk, wire.TLocksSaid,

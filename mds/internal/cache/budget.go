@@ -196,7 +196,7 @@ func (c *Cache) trimInodes(bound int64) bool {
 			if up.resident == 0 && c.lru.First() == up.in {
 				next = up.in
 			}
-		case in.Caps.Len() > 0 || in.dir != nil && in.dir.resident > 0:
+		case in.Caps.Len() > 0 || in.Published || in.dir != nil && in.dir.resident > 0:
 			c.unlist(in)
 		default:
 			c.Touch(in)

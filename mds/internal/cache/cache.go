@@ -55,7 +55,9 @@ type Host interface {
 type Cache struct {
 	// RecallDormant is told of a file whose lock waits for dormant caps. It is nil while none can exist.
 	RecallDormant func(file *Inode)
-	Snapshots     SnapshotHooks
+	// WithdrawSoon is told when a lock of a published inode waits for its borrowers.
+	WithdrawSoon func(*Inode)
+	Snapshots    SnapshotHooks
 	// Rejournal submits an entry with the header of d and these dentries, which have not changed.
 	Rejournal func(d *Dir, dentries []*Dentry)
 

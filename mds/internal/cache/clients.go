@@ -97,10 +97,10 @@ func (in *Inode) Locks() []locker.Lock   { return in.Lock[:] }
 func (in *Inode) Loner() uint64          { return in.Caps.LonerOf() }
 func (in *Inode) SetLoner(client uint64) { in.Caps.SetLoner(client, in.cache.env.Now) }
 
-// Clients counts the caps, and the dormant ones as one.
+// Clients counts the caps, and the dormant and borrowed ones as one.
 func (in *Inode) Clients() int {
-	if in.dormantCaps() != 0 {
-		in.cache.RecallDormant(in)
+	if in.unrecordedCaps() != 0 {
+		in.recallUnrecorded()
 		return in.Caps.Len() + 1
 	}
 	return in.Caps.Len()
@@ -109,7 +109,7 @@ func (in *Inode) Clients() int {
 // Bounds implements locker.Bounded.
 func (in *Inode) Bounds() (issued, wanted caps.Bits) {
 	issued, wanted = in.Caps.Bounds()
-	return issued | in.dormantCaps(), wanted
+	return issued | in.unrecordedCaps(), wanted
 }
 
 // Replicas is empty: the state that ranks share of a directory has its own locks.
@@ -119,7 +119,7 @@ func (in *Inode) Replicas() []wire.Rank { return nil }
 // because MIX is of no use to an appender (T6).
 func (in *Inode) Client(i int) locker.ClientCaps {
 	if i == in.Caps.Len() {
-		return locker.ClientCaps{Client: DormantClient, Issued: in.dormantCaps()}
+		return locker.ClientCaps{Client: DormantClient, Issued: in.unrecordedCaps()}
 	}
 	rec := in.Caps.All()[i]
 	cc := locker.ClientCaps{Client: rec.Client, Issued: rec.Issued}
@@ -136,7 +136,7 @@ var lonerTimes = caps.LonerTimes{Linger: 1e9, Quantum: 10e6}
 
 // IdealLoner returns the client that should be the loner (4.6).
 func (in *Inode) IdealLoner() uint64 {
-	if in.Caps.Len() == 0 {
+	if in.Caps.Len() == 0 || in.Published && in.IsDir() { // a borrower is a client too
 		return 0
 	}
 	c, again := in.Caps.Ideal(in.IsDir(), in.cache.env.Now, lonerTimes)

@@ -48,6 +48,7 @@ type Inode struct {
 	Purging    bool
 	Freezing   bool // the subtree will soon be frozen
 	Frozen     bool // the subtree is being exported
+	Published  bool // read replicas serve it; issuer.Publication sets this
 	RstatDirty bool // the parent may count outdated statistics
 }
 

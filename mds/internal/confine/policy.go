@@ -66,9 +66,9 @@ func (p *Policy) Screen(m *wire.Request) errno.Code {
 }
 
 // Exempt reports whether m is allowed on any inode. A lock on a file that has left the scope must
-// not stay for ever.
+// not stay for ever. A read replica refuses all keys with a scope.
 func Exempt(m *wire.Request) bool {
-	return m.Op == wire.OpStatfs || m.Op == wire.OpSetlk && m.Lock.Type == wire.LockUnlock
+	return m.Op == wire.OpStatfs || m.Op == wire.OpReadReplica || m.Op == wire.OpSetlk && m.Lock.Type == wire.LockUnlock
 }
 
 // Check judges m by the inode m.Ino. If ancestor is set, the reply is about a directory above the

@@ -87,6 +87,7 @@ type Caps struct {
 
 	Delegations     Delegations
 	ReadDelegations ReadDelegations
+	Publication     *Publication
 	Trimmer         RangeTrimmer
 
 	moves    inlineMoves
@@ -113,6 +114,7 @@ func New(d *Deps) *Caps {
 	c.Regions = Regions{Conflict: (*caps.Region).Conflicts, files: map[uint64]*division{}}
 	c.Delegations.delegated = delegated{caps: c, bit: caps.FileExcl}
 	c.ReadDelegations.delegated, c.Trimmer.caps = delegated{caps: c, bit: caps.FileCache}, c
+	c.Publication = newPublication(c)
 	c.buffered = map[*caps.Record]uint64{}
 	c.Revokes = &Revokes{Deps: d, caps: c, blocked: map[*caps.Record]blockedFlush{}}
 	c.Leases = &Leases{Deps: d, revokes: c.Revokes, heldFs: map[*cache.Dir]map[uint64]*heldFs{}}
@@ -338,6 +340,7 @@ func (c *Caps) Tick() {
 
 // Check panics unless all caps are compatible, and listed by both their inode and their session.
 func (c *Caps) Check() {
+	c.Publication.check()
 	n := 0
 	for _, in := range c.Cache.All {
 		if in.Caps.Len() == 0 {

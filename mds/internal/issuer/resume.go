@@ -16,6 +16,7 @@ func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(
 	for s.Leases.Len() > 0 {
 		c.Leases.Drop(s.Leases.First())
 	}
+	c.Publication.resume(s, m.Open)
 	open, mapped := sessions.SetOf(m.Open), sessions.SetOf(m.Mapped)
 	var kept []wire.Ino
 	var pinned []*cache.Inode

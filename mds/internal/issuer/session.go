@@ -115,6 +115,7 @@ func (c *Caps) Fence(s *sessions.Session) {
 // Void ends the caps and leases of a fenced session that caches nothing any more. Deleted files stay
 // pinned, since its client may open them again.
 func (c *Caps) Void(s *sessions.Session) {
+	c.Publication.endLoan(s)
 	c.dropLeases(s)
 	c.each(s, func(in *cache.Inode, rec *caps.Record) {
 		c.seize(s, rec, caps.All&^caps.Pin)
@@ -128,6 +129,7 @@ func (c *Caps) Void(s *sessions.Session) {
 
 // DropAll ends every cap and lease of s without asking.
 func (c *Caps) DropAll(s *sessions.Session) {
+	c.Publication.endLoan(s)
 	c.dropLeases(s)
 	c.each(s, func(in *cache.Inode, rec *caps.Record) { c.drop(in, s, rec, c.TrimRanges) })
 }

@@ -133,6 +133,7 @@ func (x *export) drained() bool {
 
 // idle reports whether only the export uses in.
 func (x *export) idle(in *cache.Inode) bool {
+	x.Caps.Publication.Withdraw(in) // a rename may have brought it here
 	idle := in.Pins() == 0
 	for i := range in.Lock {
 		idle = idle && in.Lock[i].Idle()

@@ -160,6 +160,7 @@ func (x *export) visit(in *cache.Inode) {
 	if in.Dropped() {
 		return
 	}
+	x.Caps.Publication.Withdraw(in)
 	if p.secondPass != nil && in.Caps.Len() > 0 {
 		x.Caps.Reissue(in)
 		if !capsReturned(in) {

@@ -38,6 +38,7 @@ func (s atime) Apply(q *request.Request) errno.Code {
 			ent := s.Updates.Begin()
 			ent.AddDentry(in.Primary())
 			s.Updates.Submit(ent)
+			s.Caps.Publication.Accessed(in)
 			for _, rec := range in.Caps.All() {
 				notices[rec.Client] = append(notices[rec.Client], u)
 			}

@@ -43,6 +43,8 @@ type Deps struct {
 type Service struct {
 	Deps
 	Changed func() // follows a change of any quota that the rank hears of; may be nil
+	// Notifying precedes the notice to clients that a quota has changed. It may be nil.
+	Notifying func()
 
 	accounts map[key]*account
 	timer    timer.Timer
@@ -256,6 +258,9 @@ func (s *Service) notify() {
 
 // NotifyClients tells this rank's clients that a quota has changed.
 func (s *Service) NotifyClients() {
+	if s.Notifying != nil {
+		s.Notifying()
+	}
 	if s.Changed != nil {
 		s.Changed()
 	}

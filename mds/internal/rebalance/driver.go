@@ -45,6 +45,7 @@ type Deps struct {
 	Migrator   migrate.Starter
 	Pins       Pins
 	Path       func(*cache.Inode) string
+	OnLoads    func(loads []float64) // gets those of all ranks while this one is busy; may be nil
 	Distribute func(dir wire.Ino, ranks []wire.Rank, why string, options migrate.Options, done func(errno.Code))
 }
 
@@ -77,6 +78,9 @@ func New(cfg balancer.Config, deps Deps) *Driver {
 		placements: placements{policy: newdirs.New(deps.Env.Rank), running: map[wire.Ino]bool{},
 			busyUntil: map[wire.Rank]int64{}}}
 }
+
+// MinLoad is the load at which a rank counts as busy.
+func (d *Driver) MinLoad() float64 { return d.minLoad }
 
 // Run reports and plans once per interval, at an active rank. It reports whether requests may be ready.
 func (d *Driver) Run() bool {

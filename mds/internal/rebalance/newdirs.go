@@ -54,6 +54,9 @@ func (d *Driver) onInvitation(all []uint64) {
 		loads[i] = float64(load) / 1e6
 	}
 	d.placements.policy.SetLoads(loads)
+	if d.OnLoads != nil {
+		d.OnLoads(loads)
+	}
 }
 
 // BeforeFilling precedes a request that may give dir its first entry. It parks the request if the

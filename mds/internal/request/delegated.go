@@ -49,8 +49,11 @@ func (q *Request) RecallBelow(root *cache.Inode) errno.Code {
 }
 
 // RecallAround is RecallBelow that includes the parent of root, and the grandparent of a fragment. It also
-// recalls the read delegations that cover files there.
+// recalls the read delegations and loans that cover files there.
 func (q *Request) RecallAround(root *cache.Inode) errno.Code {
+	if e := q.p.ReadReplicas.BeforeExport(q, root); e != errno.OK {
+		return e
+	}
 	if dirs := q.p.Caps.ReadDelegations.Covering(root); len(dirs) > 0 {
 		State[recalled](q).dirs = dirs
 		q.p.Caps.ReadDelegations.Recall(dirs, q.Waker())

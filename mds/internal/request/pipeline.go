@@ -39,6 +39,19 @@ type Guard interface {
 	PermittedCaps(s *sessions.Session, in *cache.Inode, want caps.Bits) caps.Bits
 }
 
+// ReadReplicas has other ranks answer reads while this one is busy.
+type ReadReplicas interface {
+	// Reading precedes the reply to a lookup or a listing.
+	Reading(s *sessions.Session, dir *cache.Inode)
+	// BeforeExport may park q until nothing below root is published.
+	BeforeExport(q *Request, root *cache.Inode) errno.Code
+}
+
+type noReplicas struct{}
+
+func (noReplicas) Reading(*sessions.Session, *cache.Inode)        {}
+func (noReplicas) BeforeExport(*Request, *cache.Inode) errno.Code { return errno.OK }
+
 // Deps are the components that a Pipeline uses.
 type Deps struct {
 	*subtree.Locator
@@ -75,6 +88,8 @@ type Pipeline struct {
 	versions map[locker.Object]*locker.Lock
 	throttle
 
+	ReadReplicas ReadReplicas
+
 	Latency  Latency
 	Observer Observer // nil: none
 	slow     []SlowOp // ended since the last FindSlow
@@ -83,7 +98,7 @@ type Pipeline struct {
 // NewPipeline returns a pipeline without operations.
 func NewPipeline(d Deps) *Pipeline {
 	return &Pipeline{Deps: d, self: sessions.Internal(), versions: map[locker.Object]*locker.Lock{},
-		throttle: newThrottle()}
+		throttle: newThrottle(), ReadReplicas: noReplicas{}}
 }
 
 // Register sets the handler of an operation.

@@ -91,7 +91,7 @@ func (s *Session) mayCache() bool {
 			return true
 		}
 	}
-	return s.Leases.Len() > 0 || s.unknownCaps
+	return s.Leases.Len() > 0 || s.unknownCaps || s.Borrows
 }
 
 func (t *Table) fence(s *Session, closed journal.Pos) {

@@ -62,6 +62,7 @@ type Session struct {
 	ClockSkewMs            int64 // as its last renewal said
 	Released               int   // counts the caps that it has released
 	Declared               bool  // its reconnect is complete
+	Borrows                bool  // it has a loan, and so may have caps without a record
 	Backlogged             bool  // its messages wait behind an asynchronous request
 
 	state       State
