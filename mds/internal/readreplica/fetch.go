@@ -55,14 +55,20 @@ func (f *fetch) refuse() {
 
 // suitable reports whether in, which may be nil, is worth publishing.
 func (s *Service) suitable(in *cache.Inode) bool {
-	return in != nil && (in.Published || !s.full()) && s.Caps.Publication.Unused(in) && s.quiet(in)
+	return in != nil && s.Caps.Publication.Unused(in) && s.quiet(in)
+}
+
+// hasRoomFor refuses a directory that could never be published whole. Each random lookup in it would
+// load a page that nobody uses again.
+func (s *Service) hasRoomFor(dir *cache.Inode) bool {
+	return !s.full() && s.suitable(dir) && dir.Attr().Size <= uint64(s.Cache.Limit()/cacheShare/cache.CapBytes())
 }
 
 // Plan implements request.Op.
 func (f *fetch) Plan(q *request.Request) (e errno.Code) {
 	s := f.s
 	f.attempts++
-	if s.paused() || !s.suitable(s.Cache.Inode(q.Ino)) || f.attempts > 2*maxWaits {
+	if s.paused() || !s.hasRoomFor(s.Cache.Inode(q.Ino)) || f.attempts > 2*maxWaits {
 		return errno.EBUSY
 	}
 	if q.In, e = q.Dir(q.Ino); e != errno.OK {
@@ -71,7 +77,7 @@ func (f *fetch) Plan(q *request.Request) (e errno.Code) {
 	if e := f.list(q); e != errno.OK {
 		return e
 	}
-	if f.attempts <= maxWaits && !s.full() {
+	if f.attempts <= maxWaits {
 		if e := f.load(q); e != errno.OK {
 			return e
 		}

@@ -110,6 +110,14 @@ func TestOnlyQuietInodesArePublished(t *testing.T) {
 	}
 }
 
+func TestADirectoryThatCannotFitIsNotPublished(t *testing.T) {
+	s := newScene()
+	s.Cache.SetLimit(cacheShare * 600 * cache.CapBytes())
+	if rep := s.read(0, 0)(); rep == nil || rep.Errno != uint32(errno.EBUSY) {
+		t.Errorf("%d bytes are published", s.Caps.Publication.Bytes())
+	}
+}
+
 func TestManyChangesEndThePublication(t *testing.T) {
 	s := newScene()
 	s.storm(1, 0)
