@@ -55,6 +55,7 @@ func Run() {
 	only := flag.String("only", "", "only loads with this in their names")
 	onoff := flag.Bool("balance", false, "print what the balancer brings instead, for uniform and skewed loads (-ranks 2,4,8 will do)")
 	costs := flag.Bool("costs", false, "print what the steps cost")
+	looks := rig.Count("looks", 10, "`intervals` that the balancer gets before a load is counted")
 	rig.Parse()
 	debug.SetGCPercent(400)
 	loads := slices.DeleteFunc(slices.Clone(loads), func(l load) bool { return !*onoff && !strings.Contains(l.name, *only) })
@@ -76,6 +77,9 @@ func Run() {
 	}
 	var points []point
 	for _, l := range loads {
+		if l.l.Free {
+			l.l.Warm = int64(*looks) * balanceNs
+		}
 		one := 0.0
 		for _, n := range counts {
 			l.l.Span = span.Nanoseconds() * int64(max(1, 8/n)) // a few hundred operations would be too few
@@ -84,7 +88,8 @@ func Run() {
 			if one == 0 {
 				one = r.Rate / float64(n)
 			}
-			fmt.Fprintf(os.Stderr, "%s, %d ranks: %.0f/s, the busiest works %.0f %%, all %.0f %%, %.2f steps each\n", l.name, n, r.Rate, 100*r.Busiest, 100*r.Mean, r.Steps)
+			fmt.Fprintf(os.Stderr, "%s, %d ranks: %.0f/s, the busiest works %.0f %%, all %.0f %%, %.2f steps each, %d moves\n",
+				l.name, n, r.Rate, 100*r.Busiest, 100*r.Mean, r.Steps, r.Moves)
 			points = append(points, point{l.name, n, r.Rate, r.Rate / one / float64(n)})
 			runtime.GC()
 		}
