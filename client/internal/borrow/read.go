@@ -72,9 +72,8 @@ func (x *read) run(o *op.Op, r *wire.Request) (*request.Call, error) {
 	if m == nil || !x.current(m) {
 		return nil, nil
 	}
-	cl := x.Caps.Requests.New(r)
-	cl.Reply = m
-	cl.Age = x.age
+	var target *inode.Inode
+	var err error
 	switch {
 	case r.Op == wire.OpReaddir:
 		if !x.takeListing(o, m) {
@@ -82,13 +81,13 @@ func (x *read) run(o *op.Op, r *wire.Request) (*request.Call, error) {
 		}
 	case len(m.Entries) == 0:
 		x.learn(r.Name, 0)
-		return cl, syscall.ENOENT
+		err = syscall.ENOENT
 	default:
-		if cl.Target = x.take(o, m, &m.Entries[0]); cl.Target == nil {
+		if target = x.take(o, m, &m.Entries[0]); target == nil {
 			return nil, nil
 		}
 	}
-	return cl, nil
+	return request.Served(r, m, target, x.age), err
 }
 
 // ask returns nil after any failure. If that concerns the caller, it meets it again at the authority.

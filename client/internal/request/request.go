@@ -106,6 +106,11 @@ func (s *Sender) New(r *wire.Request) *Call {
 	return cl
 }
 
+// Served returns a call whose reply Sender.Read has applied itself. It takes over the reference to target.
+func Served(r *wire.Request, m *wire.Reply, target *inode.Inode, age dentry.Age) *Call {
+	return &Call{Call: session.Call{Req: r, Reply: m}, Target: target, Age: age}
+}
+
 // For returns a call in the name of o's caller.
 func (s *Sender) For(o *op.Op, r *wire.Request) *Call {
 	cl := s.New(r)
