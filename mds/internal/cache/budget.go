@@ -126,7 +126,6 @@ func (c *Cache) Touch(in *Inode) {
 		return
 	}
 	c.lru.Add(in)
-	in.listed = true
 }
 
 // trimNext moves in to the old end of the LRU.
@@ -136,13 +135,11 @@ func (c *Cache) trimNext(in *Inode) {
 	}
 	c.unlist(in)
 	c.lru.AddFirst(in)
-	in.listed = true
 }
 
 func (c *Cache) unlist(in *Inode) {
-	if in.listed {
+	if in.Next() != nil || c.lru.Last() == in {
 		c.lru.Remove(in)
-		in.listed = false
 	}
 }
 

@@ -35,15 +35,15 @@ type Inode struct {
 	Stamp         stamp.Object
 	ContentsStamp stamp.Object // of a directory's entries, which Stamp does not cover
 
-	cache                 *Cache
-	primary               *Dentry
-	dir                   *Dir
-	file                  *File
-	chain.Links[Inode]    // in the LRU
-	pins                  int32
-	extra                 int32
-	stub, dropped, listed bool
-	writable              bool // it is in Cache.writable
+	cache              *Cache
+	primary            *Dentry
+	dir                *Dir
+	file               *File
+	chain.Links[Inode] // in the LRU
+	pins               int32
+	extra              int32
+	stub, dropped      bool
+	writable           bool // it is in Cache.writable
 
 	Purging    bool
 	Freezing   bool // the subtree will soon be frozen
