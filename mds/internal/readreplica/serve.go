@@ -26,10 +26,10 @@ type fetchedPage struct{ id wire.PageID }
 
 func (s *Service) checkRead(q *request.Request) errno.Code {
 	switch r := q.Replica; {
-	case r == nil || r.Auth < 0 || r.Auth >= wire.MaxRanks || r.Bits > wire.MaxPageBits:
-		return errno.EINVAL
 	case !mayRead(q.Session):
 		return errno.EACCES
+	case r == nil || r.Auth < 0 || r.Auth >= wire.MaxRanks || r.Bits > wire.MaxPageBits:
+		return errno.EINVAL
 	case q.Name != "":
 		return request.CheckName(q.Name)
 	}
