@@ -57,7 +57,7 @@ func (v *View) snapDirStat(o *op.Op, ino wire.Ino) (*wire.InodeStat, error) {
 	return st, err
 }
 
-// snapDirAttr has the time of the last new or deleted snapshot. Another host's shows within a lease.
+// snapDirAttr has the time of the last new or deleted snapshot. Such a change waits for the lease.
 func (v *View) snapDirAttr(o *op.Op, ino wire.Ino) (inode.Attr, error) {
 	a, err := v.CachedAttr(o, ino)
 	if err != nil {

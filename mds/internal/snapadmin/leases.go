@@ -5,11 +5,11 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// leases let clients trust the name of a snapshot for a moment. Nothing recalls them: a deletion waits
-// until they have ended.
-type leases struct {
-	byID map[wire.SnapID]*lease
-	ends agenda.Agenda[wire.SnapID]
+// leases let clients trust the name of a snapshot, or the times of a .snap, for a moment. Nothing recalls
+// them: a change waits until they have ended.
+type leases[K comparable] struct {
+	byID map[K]*lease
+	ends agenda.Agenda[K]
 	// inherited is when those of the rank's last holder have ended.
 	inherited int64
 }
@@ -24,9 +24,9 @@ type lease struct {
 // leaseNs allows for a client's clock that is 2 % slower.
 func leaseNs(ms uint32) int64 { return int64(ms) * 1_020_000 }
 
-func (l *leases) of(id wire.SnapID) *lease {
+func (l *leases[K]) of(id K) *lease {
 	if l.byID == nil {
-		l.byID = map[wire.SnapID]*lease{}
+		l.byID = map[K]*lease{}
 	}
 	if l.byID[id] == nil {
 		l.byID[id] = &lease{}
@@ -35,7 +35,7 @@ func (l *leases) of(id wire.SnapID) *lease {
 }
 
 // grant returns the length of the lease, which may be 0.
-func (l *leases) grant(now int64, id wire.SnapID, session uint64, wantedMs uint32) uint32 {
+func (l *leases[K]) grant(now int64, id K, session uint64, wantedMs uint32) uint32 {
 	for l.ends.Next() <= now {
 		_, old := l.ends.Take()
 		if x := l.byID[old]; x != nil && !x.closed && x.until <= now {
@@ -55,17 +55,25 @@ func (l *leases) grant(now int64, id wire.SnapID, session uint64, wantedMs uint3
 }
 
 // close grants no more, and returns when a session may delete the snapshot. It ends its own lease itself.
-func (l *leases) close(id wire.SnapID, session uint64) int64 {
-	x := l.of(id)
-	x.closed = true
-	if x.session == session {
-		return max(x.othersUntil, l.inherited)
+func (l *leases[K]) close(id K, session uint64) int64 {
+	l.of(id).closed = true
+	return max(l.othersEnd(id, session), l.inherited)
+}
+
+// othersEnd returns when the leases have ended that other sessions have at present.
+func (l *leases[K]) othersEnd(id K, session uint64) int64 {
+	switch x := l.byID[id]; {
+	case x == nil:
+		return 0
+	case x.session == session:
+		return x.othersUntil
+	default:
+		return x.until
 	}
-	return max(x.until, l.inherited)
 }
 
 // forget follows the deletion.
-func (l *leases) forget(id wire.SnapID) { delete(l.byID, id) }
+func (l *leases[K]) forget(id K) { delete(l.byID, id) }
 
 // closing reports whether a deletion waits.
-func (l *leases) closing(id wire.SnapID) bool { return l.byID[id] != nil && l.byID[id].closed }
+func (l *leases[K]) closing(id K) bool { return l.byID[id] != nil && l.byID[id].closed }

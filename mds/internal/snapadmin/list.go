@@ -36,6 +36,7 @@ func (m *Manager) list(q *request.Request, done reply) {
 	}
 	if r.ID == 0 && r.Name == "" {
 		out.Snapshots, out.More = m.page(r)
+		out.LeaseMs = m.times.leases.grant(m.Env.Now, r.Dir, q.Session.ID(), r.LeaseMs)
 	} else if row := m.find(r); row == nil {
 		done(errno.ENOENT, out)
 		return

@@ -44,7 +44,8 @@ type Manager struct {
 
 	survey   *surveyor
 	accounts *accountant
-	leases   leases
+	leases   leases[wire.SnapID]
+	times    dirTimes
 	shedder  shedder
 
 	started, busy bool
@@ -78,6 +79,7 @@ func (c *creation) collides(row wire.Snapshot) bool {
 
 // Run starts what is due.
 func (m *Manager) Run() {
+	m.times.run(m.Env)
 	if !m.allowed() {
 		if len(m.unallowed) > 0 && m.mayRetry() {
 			m.Allow()

@@ -71,6 +71,7 @@ func (m *Manager) create(q *request.Request, done reply) {
 		done(cmp.Or(e, errno.EINVAL), wire.SnapReply{})
 		return
 	}
+	done = m.times.delaying(m.Env, roots, q.Session.ID(), done)
 	var rows []wire.Snapshot
 	for _, root := range roots {
 		rows = append(rows, wire.Snapshot{Root: root, Name: r.Name, Nonce: r.Nonce, Terms: storedTerms(callerOf(q))})
@@ -87,6 +88,7 @@ func (m *Manager) create(q *request.Request, done reply) {
 
 // remove goes by id, and succeeds if that is gone, so it may be sent again.
 func (m *Manager) remove(q *request.Request, done reply) {
+	done = m.times.delaying(m.Env, []wire.Ino{q.Snap.Dir}, q.Session.ID(), done)
 	succeed := func() { done(errno.OK, wire.SnapReply{}) }
 	switch row := m.find(q.Snap); {
 	case row == nil:

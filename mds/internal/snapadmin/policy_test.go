@@ -36,7 +36,7 @@ func TestOnlyAProtectedScheduleExpiresProtectedSnapshots(t *testing.T) {
 }
 
 func TestADeletionWaitsForTheLeasesOfOtherSessions(t *testing.T) {
-	var l leases
+	var l leases[wire.SnapID]
 	l.grant(0, 1, 10, 100)
 	l.grant(0, 1, 20, 5000)
 	l.grant(0, 2, 20, 100)
