@@ -32,6 +32,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/client/internal/ticket"
 	"github.com/capstan-fs/capstan/client/internal/trim"
+	"github.com/capstan-fs/capstan/client/internal/watch"
 	"github.com/capstan-fs/capstan/client/internal/writeback"
 	"github.com/capstan-fs/capstan/internal/base/boottime"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
@@ -90,6 +91,7 @@ type Client struct {
 	trim     *trim.Trimmer
 	files    *fileio.Files
 	loans    *borrow.Loans
+	watches  *watch.Watches
 	walk     *prefetch.Walker
 	locks    *filelock.Locks
 	names    *namespace.Namespace

@@ -16,7 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// CountsUsage reports whether somebody runs `capstan top`. Only then is Caller.Job worth finding.
+// CountsUsage reports whether somebody runs `capstan top`. Caller.Job then matters in every call.
 func (c *Client) CountsUsage() bool { return c.files.Usage.Counting() }
 
 // virtualXattr reads a name with the prefix namespace.Virtual.

@@ -33,6 +33,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/ticket"
 	"github.com/capstan-fs/capstan/client/internal/trim"
 	"github.com/capstan-fs/capstan/client/internal/usage"
+	"github.com/capstan-fs/capstan/client/internal/watch"
 	"github.com/capstan-fs/capstan/client/internal/writeback"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -104,6 +105,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 
 	c.loans = &borrow.Loans{Caps: caps}
 	requests.Read = c.loans.Read
+	c.watches = watch.New(requests, c.trim.Vacate)
 
 	env.Wrong = cfg.Wrong
 	env.BeforeWait = sessions.BeforeWait
@@ -160,6 +162,26 @@ type dispatcher struct {
 func (d *dispatcher) Flushed(o *op.Op, u *wire.CapUpdate) { d.Caps.Flushed(o, u) }
 func (d *dispatcher) Resending(u *wire.CapUpdate)         { d.Caps.Resending(u) }
 
+func (d *dispatcher) Opened(s *session.Session, m *wire.SessionOpened) {
+	d.Recovery.Opened(s, m)
+	d.c.watches.Lost(s)
+}
+
+func (d *dispatcher) Reconnected(s *session.Session) {
+	d.Recovery.Reconnected(s)
+	d.c.watches.Lost(s)
+}
+
+func (d *dispatcher) Stopped(s *session.Session, unanswered []*session.Call) {
+	d.Recovery.Stopped(s, unanswered)
+	d.c.watches.Lost(s)
+}
+
+func (d *dispatcher) Evicted(o *op.Op, inherit bool) {
+	d.Recovery.Evicted(o, inherit)
+	d.c.watches.Lost(nil)
+}
+
 func (d *dispatcher) Message(o *op.Op, s *session.Session, m wire.Message) {
 	switch c := d.c; m := m.(type) {
 	case *wire.CapGrant:
@@ -182,6 +204,8 @@ func (d *dispatcher) Message(o *op.Op, s *session.Session, m wire.Message) {
 		c.loans.OnOffer(s, m)
 	case *wire.LoanNotice:
 		c.loans.OnNotice(s, m)
+	case *wire.WatchNotice:
+		c.watches.OnNotice(s, m)
 	case *wire.QuotaNotice:
 		c.quotas.OnNotice()
 	case *wire.QuotaRecall:

@@ -14,7 +14,8 @@ import (
 var _ client.NameDropper = (*notifier)(nil)
 
 // aliases records the names under which the kernel knows each file. A kernel without NOTIFY_PRUNE
-// forgets a deleted file only when these are dropped. A nil *aliases records nothing.
+// forgets a deleted file only when these are dropped, and the option inotify must know which names
+// are in use. A nil *aliases records nothing.
 type aliases struct {
 	mu     sync.Mutex
 	byName map[place]*aliasedFile
@@ -22,6 +23,7 @@ type aliases struct {
 }
 
 type aliasedFile struct {
+	node     uint64
 	lookups  uint64
 	names    []place
 	overflow bool // there were more than maxAliases
@@ -29,8 +31,8 @@ type aliasedFile struct {
 
 const maxAliases = 64
 
-func newAliases(p protocol) *aliases {
-	if p.minor >= minorPrune {
+func newAliases(p protocol, o options) *aliases {
+	if p.minor >= minorPrune && !o.inotify {
 		return nil
 	}
 	return &aliases{byName: map[place]*aliasedFile{}, byNode: map[uint64]*aliasedFile{}}
@@ -49,7 +51,7 @@ func (a *aliases) lookedUp(at place, node uint64, isDir bool) {
 	}
 	f := a.byNode[node]
 	if f == nil {
-		f = &aliasedFile{}
+		f = &aliasedFile{node: node}
 		a.byNode[node] = f
 	}
 	f.lookups++
@@ -107,6 +109,23 @@ func (a *aliases) forget(node, lookups uint64) {
 	}
 }
 
+// dropped records that the kernel is about to lose a name.
+func (a *aliases) dropped(at place) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.unbind(at)
+}
+
+// nodeAt returns the file that the kernel has under a name, or 0.
+func (a *aliases) nodeAt(at place) uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if f := a.byName[at]; f != nil {
+		return f.node
+	}
+	return 0
+}
+
 // of returns the names of a file and whether they are all.
 func (a *aliases) of(node uint64) (names []place, all bool) {
 	a.mu.Lock()
@@ -119,7 +138,7 @@ func (a *aliases) of(node uint64) (names []place, all bool) {
 }
 
 // Prunes implements client.NameDropper.
-func (n *notifier) Prunes() bool { return n.aliases == nil }
+func (n *notifier) Prunes() bool { return n.dev.protocol.minor >= minorPrune }
 
 // DropNames implements client.NameDropper.
 func (n *notifier) DropNames(ino wire.Ino) bool {

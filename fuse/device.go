@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -37,6 +38,8 @@ type device struct {
 	max  int // bytes of a request
 
 	background uint64 // requests that the kernel sends at most without a thread that waits
+
+	inotify *inotifier // or nil
 
 	protocol protocol
 	init     []byte // the INIT request
@@ -231,12 +234,16 @@ func (d *device) work(ps *fuse.ProtocolServer, j *job) {
 	var two [2][]byte
 	out, room := d.answerRoom(j, op, req, two[:0])
 	in := [1][]byte{req}
-	if d.hold != nil && isChange(req) {
+	usual, refusal := ps, syscall.Errno(0)
+	if d.inotify != nil {
+		ps, refusal = d.inotify.route(usual, req)
+	}
+	if d.hold != nil && ps == usual && isChange(req) {
 		d.hold.beginChange()
 		defer d.hold.endChange()
 	}
 	if ps == nil {
-		d.refuse(j, op)
+		d.refuseWith(j, op, cmp.Or(refusal, syscall.EIO))
 	} else if op == opSyncfs && d.sync != nil {
 		d.answerSyncfs(j, d.sync)
 	} else if n, st := ps.HandleRequest(in[:], out); st != fuse.OK {
@@ -318,8 +325,10 @@ func (d *device) answer(j *job, op uint32, out [][]byte, n int) {
 }
 
 // refuse answers EIO.
-func (d *device) refuse(j *job, op uint32) {
-	j.answered(0, syscall.EIO)
+func (d *device) refuse(j *job, op uint32) { d.refuseWith(j, op, syscall.EIO) }
+
+func (d *device) refuseWith(j *job, op uint32, cause syscall.Errno) {
+	j.answered(0, cause)
 	j.vec.reset()
 	j.vec.put(j.head[:outHeader])
 	if errno := d.write(j, background[op%numOps]); !taken(errno) {

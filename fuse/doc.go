@@ -15,6 +15,7 @@
 // besides (places.go, moves.go).
 //
 // batch.go serves a file that is no inode, through which programs read many files at once.
+// watch.go and inotify.go tell programs of the changes of other hosts.
 //
 // What the kernel does, and the rules B1–B12 that follow from it, are in
 // docs/internals/kernel.md. RELEASE, FORGET and FLUSH are answered without an RPC, unless a FLUSH

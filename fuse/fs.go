@@ -31,6 +31,7 @@ type fileSystem struct {
 	mounted            mountState
 	idmap              *idmap // nil: idmapped mounts are not allowed
 	batches            *batchFiles
+	streams            streams
 	hold               unmountHold
 	squash             bool // see squashing
 }
@@ -58,7 +59,7 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 	fs.followRetry(h)
 	fs.drops.threadWentOn(h.Pid)
 	k := fs.callerOf(h)
-	if fs.c.CountsUsage() {
+	if auditedOps[op] || fs.c.CountsUsage() {
 		k.Job = fs.jobs.Of(h.Pid)
 	}
 	return k
@@ -449,6 +450,7 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *
 
 func (fs *fileSystem) ReleaseDir(in *fuse.ReleaseIn) {
 	if h := fs.fhs.remove(in.Fh); h != nil {
+		fs.streams.release(h)
 		fs.c.Release(h.f)
 	}
 }

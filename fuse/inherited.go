@@ -43,6 +43,7 @@ func (d *device) inherit(state *mountstate.State, finisher fuse.RawFileSystem, o
 		return nil, err
 	}
 	d.protocol, d.slots, d.arrivals.lastID = p, &state.Requests, uint64(state.Generation)<<40
+	d.init = init
 	for _, ps := range []*fuse.ProtocolServer{d.ps, t.finisher} {
 		if _, st := ps.HandleRequest([][]byte{init}, [][]byte{make([]byte, maxHead)}); !st.Ok() {
 			return nil, fmt.Errorf("repeat the kernel's INIT request: %v", st)

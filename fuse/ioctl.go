@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/base/cachequery"
+	"github.com/capstan-fs/capstan/internal/base/changes"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,7 +26,7 @@ const (
 
 const lazyIOIoctl = 0x9704 // CEPH_IOC_LAZYIO
 
-// Ioctl serves batches, the lock ticket, lazy I/O, the inode flags and queries of the disk cache.
+// Ioctl serves batches, watches, the lock ticket, lazy I/O, the inode flags and queries of the disk cache.
 func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *fuse.IoctlOut, buf []byte) fuse.Status {
 	if isBatchNode(in.NodeId) {
 		return fs.batches.submit(in, arg)
@@ -36,6 +37,8 @@ func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *
 			return status(fs.c.LazyIO(h.f))
 		case cachequery.Ioctl:
 			return fs.queryCache(h, in, arg, buf)
+		case changes.Ioctl:
+			return fs.readChanges(h, in)
 		case ticketIoctl:
 			return fs.getTicket(h, in, buf)
 		case unix.FS_IOC_GETFLAGS, getFsxattrIoctl:

@@ -28,6 +28,7 @@ type options struct {
 	innerRoot  bool // cache_root_acl
 	idmap      bool
 	batch      bool
+	inotify    bool
 	labels     []string // SELinux contexts, as given
 }
 
@@ -80,6 +81,8 @@ func parseOptions(list []string) (options, error) {
 				o.lazyIO = true
 			case "batch":
 				o.batch = true
+			case "inotify":
+				o.inotify = true
 			case "cache_root_acl":
 				o.innerRoot = true
 			case "idmap", "noidmap":

@@ -19,7 +19,7 @@ import (
 // still between computing the timeout and writing it (B6).
 func (fs *fileSystem) tell(k *client.Caller, h *fuse.InHeader, name string, out *fuse.EntryOut, e *client.Entry, err error) fuse.Status {
 	st := status(err)
-	if fs.c.Late(e.At()) {
+	if fs.c.Late(e.At()) || fs.dev.inotify.replaysIn(h.NodeId) {
 		fs.c.Told(fs.ino(h.NodeId), name, e, false)
 		out.SetAttrTimeout(0)
 		return st
@@ -35,7 +35,7 @@ func (fs *fileSystem) tell(k *client.Caller, h *fuse.InHeader, name string, out 
 
 // tellRows does the same for rows of a listing, if any has a timeout.
 func (fs *fileSystem) tellRows(h *fuse.InHeader, out *fuse.DirEntryList, rows *client.Rows) {
-	if at, timed := rows.Timed(); timed && fs.c.Late(at) {
+	if at, timed := rows.Timed(); timed && (fs.c.Late(at) || fs.dev.inotify.replaysIn(h.NodeId)) {
 		clearTimeouts(out.Bytes())
 		rows.Done(false)
 	} else if timed {

@@ -51,7 +51,7 @@ func (n *notifier) Size(ino wire.Ino, size uint64) {
 	binary.NativeEndian.PutUint64(b[16:], uint64(ino))
 	binary.NativeEndian.PutUint64(b[24:], size-1)
 	binary.NativeEndian.PutUint32(b[32:], 1)
-	n.dev.notify(b[:], nothing()) // EFAULT
+	n.dev.inotify.resize(func() { _ = n.dev.notify(b[:], nothing()) }) // EFAULT
 	if size > page {
 		n.inode(uint64(ino), int64((size-1)&^(page-1)))
 	}

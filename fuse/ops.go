@@ -1,6 +1,9 @@
 package fuse
 
-import "sync/atomic"
+import (
+	"slices"
+	"sync/atomic"
+)
 
 // The kernel's requests by number, as far as they are answered here (fuse(4)).
 var opNames = [numOps]string{1: "LOOKUP", 3: "GETATTR", 4: "SETATTR", 5: "READLINK", 6: "SYMLINK", 8: "MKNOD", 9: "MKDIR", 10: "UNLINK",
@@ -10,6 +13,17 @@ var opNames = [numOps]string{1: "LOOKUP", 3: "GETATTR", 4: "SETATTR", 5: "READLI
 	47: "COPY_FILE_RANGE", 50: "SYNCFS", 51: "TMPFILE", 52: "STATX"}
 
 const numOps = 64
+
+// opSet returns the requests with these names.
+func opSet(names ...string) (set [numOps]bool) {
+	for op, name := range opNames {
+		set[op] = slices.Contains(names, name)
+	}
+	return set
+}
+
+// auditedOps may get a record in the audit log, which names the caller's job.
+var auditedOps = opSet("UNLINK", "RMDIR", "RENAME", "RENAME2", "SETATTR", "SETXATTR", "REMOVEXATTR", "IOCTL")
 
 // opCounts counts requests of all mounts of this process.
 var opCounts [numOps]atomic.Uint64

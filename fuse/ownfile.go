@@ -113,6 +113,12 @@ func (r *revalidator) adoptSize(w *ownWalk, fd int) error {
 	return fmt.Errorf("the kernel has ignored the size for %v", patience)
 }
 
+// EndWatches shows the kernel a deleted file under a name, and drops that. The kernel then ends the
+// file's watches with IN_DELETE_SELF (W5).
+func (n *notifier) EndWatches(ino wire.Ino) error {
+	return n.own.withFile(ino, func(*ownWalk, int) error { return nil })
+}
+
 // holdXattr is removed only to take the inode's lock. The VFS checks no permission for its prefix.
 const holdXattr = "system.capstan.hold"
 

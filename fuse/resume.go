@@ -40,6 +40,9 @@ func Resume(ctx context.Context, cfg Config, from *guard.Inheritance, sessions *
 	}
 	s.grows.Store(state.Grows)
 	kernel := s.attach(o)
+	if err := s.attachInotify(cfg, o); err != nil {
+		return nil, err
+	}
 	s.fs.mounted.reread()
 	s.fs.restore(state, sessions, inFlight)
 	for _, in := range state.Inodes.All() {
@@ -58,6 +61,11 @@ func Resume(ctx context.Context, cfg Config, from *guard.Inheritance, sessions *
 	}
 	inFlight.repeat()
 	go s.serve()
+	go func() { // an inherited request may hold the lock of the root
+		if err := s.startInotify(); err != nil {
+			s.log.Error().Err(err).Msg("inotify no longer reports the changes of other hosts")
+		}
+	}()
 	return s, nil
 }
 
@@ -131,7 +139,7 @@ func (a *aliases) restore(inodes []*mountstate.Inode) {
 		return
 	}
 	for _, in := range inodes {
-		a.byNode[uint64(in.Ino)] = &aliasedFile{lookups: in.Lookups, overflow: true}
+		a.byNode[uint64(in.Ino)] = &aliasedFile{node: uint64(in.Ino), lookups: in.Lookups, overflow: true}
 	}
 }
 
@@ -174,6 +182,7 @@ func (s *Server) HandOver(ctx context.Context, socket int) error {
 }
 
 func (s *Server) tryHandOver(ctx context.Context, socket int, limit time.Duration) error {
+	defer s.dev.inotify.pause()()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	s.dev.intake.gate.Lock()

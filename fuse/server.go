@@ -137,7 +137,12 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		cfg.Client.Persist(s.succession.State)
 	}
 	plain := s.attach(o)
+	err = s.attachInotify(cfg, o)
 	go s.serve()
+	if err != nil {
+		s.abortFailed()
+		return nil, err
+	}
 	s.warmPoll(plain)
 	if s.fs.places.top == innerRootNode {
 		if err := exposeInnerRoot(s.point.dir); err != nil {
@@ -147,6 +152,10 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	if err := s.fs.own.cacheBackDoor(); err != nil {
 		cfg.Log.Debug().Err(err).Msg("the mount process cannot reach its own files")
+	}
+	if err := s.startInotify(); err != nil {
+		s.abortFailed()
+		return nil, err
 	}
 	if !s.grows.Load() {
 		cfg.Log.Warn().Msg("this kernel cannot be told that a file has grown: it gets no pages to keep")
@@ -170,6 +179,9 @@ func newServer(cfg Config) (*Server, options, error) {
 	}
 	if o.idmap && (os.Geteuid() != 0 || cfg.Client.SquashesRoot()) {
 		return nil, o, errors.New("mount option idmap needs root, and a key that does not squash root")
+	}
+	if o.inotify && os.Geteuid() != 0 {
+		return nil, o, errors.New("mount option inotify needs root")
 	}
 	dir, err := filepath.Abs(cfg.Mountpoint)
 	if err != nil {
@@ -221,7 +233,7 @@ func (s *Server) attach(o options) *notifier {
 	} else if o.idmap {
 		s.log.Info().Msg("idmapped mounts of this mount need Linux 6.12")
 	}
-	s.fs.aliases = newAliases(s.dev.protocol)
+	s.fs.aliases = newAliases(s.dev.protocol, o)
 	s.dev.arrivals.fhs = &s.fs.fhs
 	s.fs.c.SetCloseDrain(s.fs.drainAllReleases)
 	s.granted = s.dev.protocol.flags &^ fuse.CAP_WRITEBACK_CACHE // offered, never taken
@@ -321,6 +333,7 @@ func (s *Server) Unmount() error {
 	default:
 	}
 	if s.dev.connected() {
+		defer s.dev.inotify.pause()()
 		resume := s.fs.hold.suspend()
 		if err := s.point.unmount(false); err != nil {
 			resume()

@@ -46,22 +46,13 @@ const (
 	holdPatience = time.Second
 )
 
-var changingOps = func() (ops [numOps]bool) {
-	for op, name := range opNames {
-		switch name {
-		case "SETATTR", "SYMLINK", "MKNOD", "MKDIR", "UNLINK", "RMDIR", "RENAME", "RENAME2", "LINK", "WRITE",
-			"SETXATTR", "REMOVEXATTR", "CREATE", "TMPFILE", "FALLOCATE", "COPY_FILE_RANGE":
-			ops[op] = true
-		}
-	}
-	ops[opIoctl] = true
-	return ops
-}()
+var changingOps = opSet("SETATTR", "SYMLINK", "MKNOD", "MKDIR", "UNLINK", "RMDIR", "RENAME", "RENAME2", "LINK", "WRITE",
+	"SETXATTR", "REMOVEXATTR", "CREATE", "TMPFILE", "FALLOCATE", "COPY_FILE_RANGE", "IOCTL")
 
 // isChange reports whether a request may leave something to flush.
 func isChange(req []byte) bool {
 	if op := opcode(req); op != opOpen {
-		return changingOps[op%numOps]
+		return changingOps[op%numOps] && (op != opIoctl || !readsChanges(req))
 	}
 	return len(req) >= inHeader+4 && binary.NativeEndian.Uint32(req[inHeader:])&unix.O_TRUNC != 0
 }

@@ -16,6 +16,7 @@ func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
 func (r cacheHost) Dropped(ino wire.Ino) {
 	r.subtrees.Shortcuts.Dropped(ino)
 	r.replicas.Dropped(ino)
+	r.watches.Dropped(ino)
 }
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/internal/rankjournal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
@@ -72,10 +73,14 @@ const (
 	MetaIndex                  // number: inode numbers >> 12
 	MetaJournalHead
 	MetaJournal // number: the object's place
+	MetaAudit
 )
 
 // MetaObject tells what an object of the metadata pool is by its name.
 func MetaObject(name string) (kind MetaObjectKind, number uint64, rank wire.Rank) {
+	if auditlog.IsObject(name) {
+		return MetaAudit, 0, 0
+	}
 	if s, ok := strings.CutSuffix(name, ".00000000.dir"); ok {
 		if n, err := strconv.ParseUint(s, 16, 64); err == nil && DirObjectName(wire.Ino(n)) == name {
 			return MetaDir, n, 0

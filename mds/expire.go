@@ -40,7 +40,7 @@ func (r logHost) FlushBefore(pos journal.Pos) {
 func (r logHost) FlushAll() bool {
 	r.stats.PropagateAll()
 	r.cache.FlushAll()
-	return len(r.cache.DirtyDirs()) > 0
+	return len(r.cache.DirtyDirs()) > 0 || r.audit.Busy()
 }
 
 func (r logHost) Expired(pos journal.Pos) { r.index.Expired(pos) }
@@ -80,6 +80,7 @@ func (r *Rank) stop() {
 func (r *Rank) tables() *record.Tables {
 	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.txns.Records()}
 	t.Parts = append(t.Parts, r.sessions.Absences.Row())
+	t.Parts = append(t.Parts, r.audit.HeadRows()...)
 	t.Sessions = r.sessions.Records()
 	t.Owing = append(r.stats.Pending(), r.caps.Sizes.Uncertain()...)
 	for _, m := range r.subtrees.Sorted() {

@@ -3,6 +3,7 @@ package mds
 import (
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -52,6 +53,10 @@ type Gauges struct {
 
 	Loans                                        int    // under which clients use read replicas of this rank
 	ReplicaAnswers, ReplicaRefusals, Withdrawals uint64 // since the rank started
+
+	Watches                        int
+	WatchedChanges, WatchOverflows uint64 // since the rank started
+	Audit                          auditlog.Status
 }
 
 // Gauges counts what the rank has in memory.
@@ -75,6 +80,10 @@ func (r *Rank) Gauges() Gauges {
 	g.Loans = replicas.Loans
 	g.ReplicaAnswers, g.ReplicaRefusals = replicas.Answered, replicas.Refused
 	g.Withdrawals = replicas.Withdrawn
+	watches := r.watches.Counts()
+	g.Watches = watches.Subscriptions
+	g.WatchedChanges, g.WatchOverflows = watches.Changes, watches.Overflows
+	g.Audit = r.audit.Status()
 	g.JournalBytes = r.log.Size()
 	return g
 }

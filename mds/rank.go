@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/audit"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
 	"github.com/capstan-fs/capstan/mds/internal/delegate"
@@ -39,6 +40,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/watches"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -97,6 +99,8 @@ type Rank struct {
 	delegate  *delegate.Service
 
 	readReplicas *readreplica.Service
+	watches      *watches.Service
+	audit        *audit.Recorder
 
 	recovery *recovery.Recovery
 	explain  *diag.Explainer
@@ -133,6 +137,7 @@ func newRank(cfg Config, warm standby.Handover) *Rank {
 	r.initSnapshots()
 	r.initRecovery()
 	r.recovery.Followed, r.recovery.Applied = warm.Segments, warm.Applied
+	r.initChanges()
 	r.initDiagnostics()
 	r.seedBugs()
 	return r
@@ -157,7 +162,7 @@ func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 		r.subtrees.Shortcuts.Changed(dn.Ino())
 		r.stats.NoteChange(e, dn)
 	}
-	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: changing,
+	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: changing, Submitting: r.noteChanges,
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
 	r.cache.Rejournal = r.rejournal
 	r.frags = dirfrag.New(&r.env, fragHost{r, r.updates, r.subtrees}, r.cache, &r.inos)

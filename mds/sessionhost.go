@@ -40,8 +40,10 @@ func (r *Rank) fromClient(ev *Event) {
 	case *wire.SessionOpen:
 		r.recovery.OnOpen(sessions.OpenRequest{SessionOpen: m, ID: id, Tid: ev.Tid, Identity: ev.Identity})
 	case *wire.SessionResume:
+		r.watches.Forget(id)
 		r.sessions.Resume(id, m)
 	case *wire.Reconnect:
+		r.watches.Forget(id)
 		r.recovery.OnReconnect(id, ev.Tid, m)
 	case *wire.Request:
 		if m.Op == wire.OpUnlinkUnused {
@@ -81,6 +83,8 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 		r.caps.OnRelease(s, m)
 	case *wire.LoanReturn:
 		r.caps.Publication.OnReturn(s, m)
+	case *wire.WatchUpdate:
+		r.watches.OnUpdate(s, m)
 	case *wire.QuotaRelease:
 		r.quotas.OnRelease(s, m)
 	case *wire.UsageReport:

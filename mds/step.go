@@ -148,6 +148,7 @@ func (r *Rank) background() {
 	r.runSnapshots()
 	r.migrator.Trim()
 	r.cache.RunIndexWaits()
+	r.runChanges()
 	r.segmentHead()
 	r.log.ExpireIfDue()
 	r.cache.Trim(r.requests.Crowded())

@@ -23,4 +23,6 @@ const (
 	ClientLockDelegation
 	// ClientLoans answers LoanOffer.
 	ClientLoans
+	// ClientChanges sends CapUpdate.Closed, and lets no user of a mount turn the audit on or off.
+	ClientChanges
 )

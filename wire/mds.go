@@ -257,12 +257,14 @@ const (
 
 	// OpReadReplica takes Request.Replica. It gives the Entries after Cookie, or that of Name if it exists.
 	OpReadReplica
+	// OpWatch subscribes to the changes of Ino and of its entries, and gives Reply.Fragments.
+	OpWatch
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
 	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit",
-	"snap-group", "read-replica"}
+	"snap-group", "read-replica", "watch"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -383,7 +385,7 @@ type Request struct {
 	Snap    *SnapRequest `wire:"optional,3"`
 	Origins []Origin     `wire:"optional,3"`
 
-	Job string `wire:"optional,4"` // of the caller, while a rank counts usage
+	Job string `wire:"optional,4"` // of the caller, if the request may be audited or a rank counts usage
 
 	Relocked Relocked     `wire:"optional,5"` // with ReqReclaim
 	Replica  *ReplicaRead `wire:"optional,5"`
@@ -450,6 +452,8 @@ type Reply struct {
 	LocksDelegated bool `wire:"optional,5"`
 	// ReplicaSeq answers OpReadReplica: the last withdrawal that the replica knows of.
 	ReplicaSeq uint64 `wire:"optional,5"`
+	// Fragments answers OpWatch: those at other ranks, each of which needs an OpWatch of its own.
+	Fragments []Lead `wire:"optional,5"`
 }
 
 // Attr is what stat shows.
@@ -501,6 +505,9 @@ type InodeStat struct {
 	ContentVersion uint64 `wire:"optional,3"`
 
 	Origins []Origin `wire:"optional,3"` // of a clone, nearest first; valid like Realm
+
+	// Watched is a hint that a subscriber waits for the changes of the inode or of its directory.
+	Watched bool `wire:"optional,5"`
 }
 
 // Cap is the state of the client's cap as the rank last told it.
@@ -624,6 +631,8 @@ type CapUpdate struct {
 	// Appended says that the flush has only the size and times of appends that are stored, and that more
 	// may follow. A rank could recover them from the objects (R1).
 	Appended bool `wire:"optional,4"`
+	// Closed says that the last writer of the client has closed the file, and that nothing is left to flush.
+	Closed bool `wire:"optional,5"`
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.

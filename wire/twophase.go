@@ -109,7 +109,19 @@ type Prepared struct {
 	Path     string // for people: where the directory of a name that is to lead elsewhere is
 	Asks     bool
 	Parts    []PartAt // with EXDEV and a name: the parts that other ranks have of its directory, this one's among them
+
+	Audited Audited `wire:"optional,5"` // the directory at Path
 }
+
+// Audited says whether a directory lies in an audited tree.
+type Audited uint8
+
+// Values of Audited, in rising order.
+const (
+	AuditedNo      Audited = iota
+	AuditedPerhaps         // an ancestor is not known
+	AuditedYes
+)
 
 // WireVersion is 2 since it tells of parts.
 func (*Prepared) WireVersion() byte { return 2 }

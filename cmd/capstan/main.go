@@ -82,12 +82,12 @@ func root() *cobra.Command {
 	fs.AddCommand(subtreesCmd(), rmDataPoolCmd())
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
 	group("setup", "Set up a cluster:", initCmd(), joinCmd(), serverCmd())
-	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), lostCmd(), copyCmd(), duCmd(), findCmd(), undeleteCmd(),
+	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), lostCmd(), copyCmd(), duCmd(), findCmd(), watchCmd(), undeleteCmd(),
 		snapCmd(), mirrorCmd(), warmupCmd(), purgeCmd(), mountHelperCmd(), s3Cmd())
 	group("limit", "Limit users and tenants:", quotaCmd(), volumeCmd(), rateCmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), reportExitCmd(), pg, poolCmd(),
 		fs, authCmd(), encryptionCmd(), csiCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
-	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), eventsCmd(), dfCmd(), topCmd(), dashboardCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
+	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), eventsCmd(), auditCmd(), dfCmd(), topCmd(), dashboardCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), damageCmd(), lockcertCmd(), benchCmd())
 	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), manPagesCmd(), kubeCmd())
 	answerVersionFlag(cmd)

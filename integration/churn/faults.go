@@ -114,6 +114,9 @@ func (d *director) takeOver(site.Injector) (victim string, repair func()) {
 	} else {
 		replace()
 	}
+	if d.watcher != nil {
+		testkit.Await(d.t, "a takeover of the watcher", d.watcher.mount.TakeOver)
+	}
 	return c.Name, nil
 }
 

@@ -25,6 +25,9 @@ func run(t *testing.T, seed uint64) []string {
 	}()
 	defer w.cluster.ExplainFailure()
 	d := &director{world: w, rng: rand.New(rand.NewPCG(seed, 0)), crew: startCrew(w, seed)}
+	if followsChanges(seed) {
+		d.startWatcher()
+	}
 	d.crew.awaitOperations(12)
 
 	faults := d.drawFaults(seed)
@@ -41,6 +44,7 @@ func run(t *testing.T, seed uint64) []string {
 	for _, f := range events {
 		isFault := slices.ContainsFunc(faults, func(drawn site.Fault) bool { return drawn.Name == f.Name })
 		d.inject(f, isFault && d.held < holdBudget)
+		d.checkWatcher()
 	}
 	d.crew.stop()
 
@@ -49,6 +53,7 @@ func run(t *testing.T, seed uint64) []string {
 		d.checkCompressed()
 	}
 	d.checkEverything()
+	d.stopWatcher()
 	d.logSpread()
 	d.logf("destroying two disks")
 	d.disaster()
@@ -62,6 +67,8 @@ type director struct {
 	rng  *rand.Rand
 	crew *crew
 	held time.Duration // the sum of the faults' durations
+
+	watcher *watcher // or nil
 }
 
 // drawFaults returns single faults, a pair and an absence, or else those that $FAULTS names. With

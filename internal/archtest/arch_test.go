@@ -44,7 +44,7 @@ var allowed = map[string][]string{
 	"msgr":     {"wire"},
 	"monc":     {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter": {"clustermap", "msgr", "wire", "monc"},
-	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat", "fuse/internal/batch"},
+	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat", "fuse/internal/batch", "fuse/internal/inotify"},
 
 	"fsck/internal/extsort": {},
 	"fsck/internal/guess":   {"mds", "wire", "internal/base/xattr"},
@@ -65,12 +65,13 @@ var allowed = map[string][]string{
 		"internal/shell/admin",
 	},
 
-	"fuse/guard":          {},
-	"fuse/internal/batch": {"wire"},
-	"fuse/internal/ustat": {},
-	"lockcert":            {},
-	"internal/archtest":   {},
-	"internal/doctest":    {},
+	"fuse/guard":            {},
+	"fuse/internal/batch":   {"wire"},
+	"fuse/internal/ustat":   {},
+	"fuse/internal/inotify": {"wire"},
+	"lockcert":              {},
+	"internal/archtest":     {},
+	"internal/doctest":      {},
 }
 
 // standalone packages do not import internal/base. The first two start other processes from their

@@ -13,7 +13,7 @@ var clientComponents = []string{
 	"inode",
 	"request loss usage",
 	"capability atime permission filelock",
-	"dormant borrow",
+	"dormant borrow watch",
 	"inline reply trim prefetch",
 	"writeback delegation",
 	"quota recovery",

@@ -54,7 +54,7 @@ var programOrder = []string{
 	"csi/host quotas top treestat",
 	"inspect maintain node repair",
 	"csi/attach csi/serverpod dev treecopy",
-	"csi dashboard history iobench snapsync",
+	"audit csi dashboard history iobench snapsync",
 }
 
 const programPrefix = "cmd/capstan/internal/"

@@ -13,7 +13,7 @@ var rankLayers = []string{
 	"load cache update purge dirfrag subtree",
 	"replica rstat census snaptable cover holds",
 	"confine claims sessions issuer recall losses",
-	"request ranktest guard deadlock locksvc quota readreplica",
+	"request ranktest guard deadlock locksvc quota readreplica watches audit",
 	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement newdirs rebalance retire",
 	"snapvisit cut snapread snaptrim snapadmin",
@@ -22,7 +22,7 @@ var rankLayers = []string{
 
 var rankLeaves = []string{"caps", "clustermap", "journal", "locker", "wire", "mds/balancer", "mds/filelock",
 	"internal/base/agenda", "internal/base/chain", "internal/base/watch", "internal/base/usage", "internal/base/xattr",
-	"internal/base/lostdata",
+	"internal/base/lostdata", "internal/base/auditlog",
 	"internal/base/owners", "internal/base/userxattr", "internal/rankjournal"}
 
 func init() {
@@ -36,6 +36,7 @@ func init() {
 			below, allowed["mds"] = append(below, pkg), append(allowed["mds"], pkg)
 		}
 	}
+	allowed["mds"] = append(allowed["mds"], "internal/base/auditlog")
 	for pkg, imported := range map[string]string{"mds": "internal/base/mirrorname", "mds/internal/snaptable": "internal/base/mirrorname",
 		"mds/internal/layout": "internal/base/layoutxattr"} {
 		allowed[pkg], cores = append(allowed[pkg], imported), append(cores, imported)

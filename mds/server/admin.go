@@ -67,6 +67,8 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		return r.Schedules(wire.Ino(after)), nil
 	}))
 	reg.Register("failing-schedules", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.FailingSchedules(), nil }))
+	reg.Register("audit", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.AuditStatus(), nil }))
+	reg.Register("audit-backlog", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.AuditBacklog() }))
 	reg.Register("mirrors", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Mirrors(), nil }))
 	reg.Register("repaired", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Repaired, args) })
 	reg.Register("damaged", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Damaged, args) })

@@ -57,6 +57,7 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 			d.FlushAll()
 		}
 	}
+	u.Closed = in.Buffer == nil && in.Use.TakeClose()
 	if c.Paused() && d.Unsent() {
 		u.BufferedSize = a.Size
 	}
@@ -183,7 +184,8 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 	if d.Flushes() >= maxTickFlushes {
 		return
 	}
-	if due := d.Flushable(); due && now-d.Since() >= age || !due && in.Wanted() != in.Cap.Reported() {
+	closed := in.Buffer == nil && in.Use.OwesClose() // watchers wait for that
+	if due := d.Flushable(); due && now-d.Since() >= age || !due && (in.Wanted() != in.Cap.Reported() || closed) {
 		m.Update(in)
 	}
 	// An open file that rests will want no caps before its next use.

@@ -24,6 +24,7 @@ type Use struct {
 	reads, writes             int
 	parkedReads, parkedWrites int
 	appending                 bool           // an append has its turn
+	closedWriter              bool           // the rank has not been told
 	ordered                   []extent.Range // of the other writes that have their turn
 	lastRead, lastWrite       int64
 	footprint                 *Footprint // while the client writes beside other hosts
@@ -37,7 +38,20 @@ func (u *Use) Opens() Opens { return u.opens }
 func (u *Use) Open(o Opens) (first bool) { return u.count(o, +1) }
 
 // Close removes a handle with all its modes. It reports whether it was the last one for I/O.
-func (u *Use) Close(o Opens) (last bool) { return u.count(o, -1) }
+func (u *Use) Close(o Opens) (last bool) {
+	u.closedWriter = u.closedWriter || o.Write > 0
+	return u.count(o, -1)
+}
+
+// OwesClose reports whether the last writer has closed the file, and TakeClose has not said so.
+func (u *Use) OwesClose() bool { return u.closedWriter && u.opens.Write == 0 }
+
+// TakeClose is OwesClose for a message to the rank.
+func (u *Use) TakeClose() bool {
+	owed := u.OwesClose()
+	u.closedWriter = false
+	return owed
+}
 
 func (u *Use) count(o Opens, sign int) (changed bool) {
 	before := u.opens.Read+u.opens.Write > 0

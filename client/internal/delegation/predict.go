@@ -254,7 +254,7 @@ func newStat(r *wire.Request, dir *inode.Inode, now wire.Time) *wire.InodeStat {
 	}
 	implied.Keep = dir.Keep
 	st := &wire.InodeStat{Ino: r.GivenIno, Valid: wire.MaskAll, Attr: a, Target: r.Target, HasXattrs: true,
-		Embedded: true, Cap: &implied}
+		Embedded: true, Watched: dir.Watched && typ != syscall.S_IFDIR, Cap: &implied}
 	st.Attr.Mode, st.Xattrs = xattr.Inherit(a.Mode, r.Umask, nil, dir.Xattrs)
 	st.HasACL = xattr.HasACL(st.Xattrs)
 	if r.Layout != nil {

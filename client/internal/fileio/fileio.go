@@ -156,11 +156,14 @@ func (f *Files) Release(h *inode.Handle) {
 	switch {
 	case !in.At.IsOpen() || in.Cap.Revoking():
 	case in.Buffer != nil:
-		if in.Use.Opens().Write == 0 && !in.Alone() {
+		if in.Use.Opens().Write == 0 && (!in.Alone() || in.Watched) {
 			f.Data.Flush(in) // another host may wait for the data
 		}
 	case in.Dirty.Unsent() || h.Write && in.Use.Opens().Write == 0 && in.Cap.Reported()&capstate.WriteBits != 0:
 		f.Caps.EndWriting(in)
+	}
+	if in.Buffer == nil && in.Use.OwesClose() && in.Cap.ID() != 0 {
+		in.Activate() // a tick reports it
 	}
 	in.Unref()
 }

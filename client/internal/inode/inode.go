@@ -47,6 +47,7 @@ type Inode struct {
 	TruncSeq, TimeSeq uint32 // rise with each truncation, and whenever mtime or atime is set
 	HasACL            bool
 	Embedded          bool // a delegation of its directory covers it
+	Watched           bool // see wire.InodeStat
 	Clone             bool
 	Keep              *wire.Keep
 	HeldElsewhere     bool   // it is deleted, but another host may still open it

@@ -22,6 +22,7 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 	in.mergeBufferedSize(st)
 	if typ := m.Mode & syscall.S_IFMT; typ != 0 {
 		a.Mode, in.Embedded = a.Mode&0o7777|typ, st.Embedded
+		in.Watched = st.Watched
 		in.Quota.merge(st.Realm, in.table.QuotaGen.Load())
 	}
 	if in.Seen == 0 {

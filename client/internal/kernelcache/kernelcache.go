@@ -149,6 +149,20 @@ func (c *Cache) DropNames(o *op.Op, ino wire.Ino) (all bool) {
 	return all
 }
 
+// watchEnder is a Notifier that can show the kernel that a file has no links. It may block.
+type watchEnder interface{ EndWatches(wire.Ino) error }
+
+// EndWatches ends the inotify watches of a deleted file.
+func (c *Cache) EndWatches(o *op.Op, ino wire.Ino) {
+	if n, able := c.notifier.(watchEnder); able {
+		o.Unlocked(func() {
+			if err := n.EndWatches(ino); err != nil { // it has just been forgotten, or the mount is detached
+				c.inodes.Env.Log.Debug().Err(err).Stringer("ino", ino).Msg("end the watches of a deleted file")
+			}
+		})
+	}
+}
+
 // Stopped follows a pause of the process. A reply whose timeout was computed before it may have been
 // written after it, so what the kernel was told lately is taken back (B6). It runs exclusively.
 func (c *Cache) Stopped(o *op.Op, before int64) {

@@ -3,6 +3,7 @@ package namespace
 import (
 	"cmp"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -12,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -116,6 +118,9 @@ const Virtual = "ceph."
 
 // ChangeXattr runs a setxattr or rmxattr.
 func (n *Namespace) ChangeXattr(o *op.Op, in *inode.Inode, r *wire.Request) error {
+	if r.Xname == auditlog.Xattr && o.Thread { // only `capstan audit` sets it
+		return syscall.EPERM
+	}
 	var charge quota.Charge
 	defer n.Quotas.End(&charge)
 	err := permission.QuotaXattr(o, r.Xname)

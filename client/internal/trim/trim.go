@@ -32,6 +32,8 @@ type Kernel interface {
 	Prune(inos ...wire.Ino)
 	// DropNames is for a kernel that does not prune. False: it may have further names of the file.
 	DropNames(o *op.Op, ino wire.Ino) bool
+	// EndWatches ends the inotify watches of a deleted file, which keep the kernel from forgetting it.
+	EndWatches(o *op.Op, ino wire.Ino)
 }
 
 // Trimmer has the inodes that nobody has open.
@@ -53,6 +55,7 @@ type Trimmer struct {
 
 	known    inode.List // to the kernel; some are in use
 	checking atomic.Bool
+	deleted  map[wire.Ino]bool // as the last round of checks found
 }
 
 // Unused lets go of an inode at once if its last name is gone, so that the rank can purge it.
@@ -83,6 +86,11 @@ func (t *Trimmer) Unused(in *inode.Inode) {
 		for t.Idle.Len() > t.MaxIdle && t.Idle.Evict(t.Drop) {
 		}
 	}
+}
+
+// UsedOnce lets an inode that the kernel does not know go with its last reference.
+func (t *Trimmer) UsedOnce(in *inode.Inode) {
+	in.Unwanted = in.Unwanted || in.Kernel.Lookups() == 0
 }
 
 // Capped lists an inode that the kernel knows for recalls.
@@ -131,7 +139,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 		t.releaseUnused(s, m.Unused)
 		return
 	} else if m.Vacate != nil && len(m.Vacate.Inos) > 0 {
-		t.vacate(s, m.Vacate.Inos)
+		t.Vacate(s, m.Vacate.Inos)
 		return
 	}
 	excess := s.Caps.Load() - int64(m.Max)
@@ -179,9 +187,9 @@ func (t *Trimmer) releaseUnused(s *session.Session, u *wire.Unused) {
 	}
 }
 
-// vacate gives back the caps on a directory, inos[0], and on inodes in it, so that another client can have
+// Vacate gives back the caps on a directory, inos[0], and on inodes in it, so that another client can have
 // it delegated. A directory that was used lately is kept with all that is in it.
-func (t *Trimmer) vacate(s *session.Session, inos []wire.Ino) {
+func (t *Trimmer) Vacate(s *session.Session, inos []wire.Ino) {
 	now := t.Inodes.Env.Now()
 	inUse := func(in *inode.Inode) bool {
 		return in.Referenced() || in.Dir != nil && (now-in.Dir.UsedAt < vacantAfter || in.Dir.Timeouts.Active(now))
@@ -249,6 +257,7 @@ func (t *Trimmer) schedule() {
 func (t *Trimmer) checkSuspects() {
 	o := t.Inodes.Env.Begin(&op.Caller{Op: "link check"})
 	defer o.End()
+	deleted := map[wire.Ino]bool{}
 	for in := range t.Suspects.Each(o) {
 		t.Suspects.Remove(in)
 		o.Ino = in.Ino
@@ -257,7 +266,11 @@ func (t *Trimmer) checkSuspects() {
 		} else if err != nil && !errors.Is(err, syscall.ESTALE) {
 			t.Inodes.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Msg("read the link count of a file that may be deleted")
 		}
+		if in.Attr.Nlink == 0 && in.Kernel.Lookups() > 0 {
+			deleted[in.Ino] = true
+		}
 	}
+	t.deleted = deleted
 	t.checking.Store(false)
 	if t.Suspects.Len() > 0 {
 		t.schedule()
@@ -280,6 +293,9 @@ func (t *Trimmer) checkLinks(o *op.Op, in *inode.Inode) error {
 		t.Kernel.Prune(in.Ino)
 	case !t.Kernel.DropNames(o, in.Ino):
 		t.surrender(in)
+	}
+	if in.Attr.Nlink == 0 && t.deleted[in.Ino] { // more than a name holds it
+		t.Kernel.EndWatches(o, in.Ino)
 	}
 	return nil
 }

@@ -29,6 +29,8 @@ func (k others) DropNames(_ *op.Op, ino wire.Ino) bool {
 	return true
 }
 
+func (k others) EndWatches(_ *op.Op, ino wire.Ino) { k.w.Note("end watches of %d", ino) }
+
 func (k others) Prune(inos ...wire.Ino) {
 	for _, ino := range inos {
 		k.w.Note("prune %d", ino)

@@ -111,6 +111,13 @@ func (c *Cluster) AddClient(program, mountFlags string) *Client {
 	return client
 }
 
+// AddObserver mounts on a host that is not among Clients. The caller unmounts it.
+func (c *Cluster) AddObserver(mountFlags string) *Client {
+	observer := c.joinClient("observer", "capstan", mountFlags)
+	observer.Mount()
+	return observer
+}
+
 // Guest names the host of MountGuest.
 const Guest = "guest"
 

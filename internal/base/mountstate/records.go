@@ -31,6 +31,22 @@ type InSnapshots struct {
 	Live wire.Ino // the number of the mount's root in the live tree, if it lies in a snapshot
 }
 
+// Inotify follows the Header at a fixed offset. It is zero without the mount option of that name.
+type Inotify struct {
+	Searched int64     // Unix ns: a watch without WatchedNames was added later
+	Threads  [8]uint32 // that have replayed changes, by Header.Generation
+	Chunks   uint32    // of State.WatchedNames
+}
+
+// WatchedName is what inotify has last reported of an entry or, without a Name, of the watched inode.
+type WatchedName struct {
+	Watched, Ino wire.Ino
+	Fingerprint  uint64
+	Type         uint32
+	Unclosed     bool // it was written, and no close has been reported
+	Name         Name
+}
+
 // Instance returns the client instance of the last process.
 func (h *Header) Instance() wire.Instance {
 	return wire.Instance{Kind: wire.KindClient, Num: h.Num, Nonce: h.Nonce}

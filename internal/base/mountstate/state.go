@@ -26,6 +26,7 @@ const (
 	magic         = 0x544e554f4d504143 // "CAPMOUNT"
 	headerBytes   = 64 << 10
 	inSnapshotsAt = headerBytes / 2
+	inotifyAt     = headerBytes / 4 * 3
 	// The file is sparse. After the header's, it has one region for each table.
 	regions     = 7
 	regionBytes = 1 << 40
@@ -35,6 +36,7 @@ const (
 type State struct {
 	*Header
 	InSnapshots *InSnapshots
+	Inotify     *Inotify
 
 	Requests Requests
 	Inodes   Table[Inode]
@@ -43,6 +45,8 @@ type State struct {
 	Owners   Table[LockOwner]
 	Dirs     Table[Dir]
 	Pages    Table[Page]
+	// WatchedNames lies after the other regions. Only a mount with the option inotify uses it.
+	WatchedNames Table[WatchedName]
 
 	fd int
 }
@@ -53,7 +57,7 @@ func New() (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the mount's state: %w", err)
 	}
-	if err := unix.Ftruncate(fd, (regions+1)*regionBytes); err != nil {
+	if err := unix.Ftruncate(fd, (regions+2)*regionBytes); err != nil {
 		return nil, errors.Join(fmt.Errorf("size the mount's state: %w", err), unix.Close(fd))
 	}
 	s, err := mapHeader(fd)
@@ -91,7 +95,8 @@ func mapHeader(fd int) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map the mount's state: %w", err)
 	}
-	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), InSnapshots: (*InSnapshots)(unsafe.Pointer(&b[inSnapshotsAt])), fd: fd}, nil
+	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), InSnapshots: (*InSnapshots)(unsafe.Pointer(&b[inSnapshotsAt])),
+		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), fd: fd}, nil
 }
 
 // LiveRoot is the directory of the live tree at or above the mount's root.
@@ -104,6 +109,7 @@ func (s *State) Load() {
 	for i, t := range tables {
 		t.load(region{fd: s.fd, start: int64(i+1) * regionBytes, count: &s.Chunks[i]})
 	}
+	s.WatchedNames.load(region{fd: s.fd, start: (regions + 1) * regionBytes, count: &s.Inotify.Chunks})
 }
 
 // FD returns the descriptor to pass to a successor.

@@ -35,7 +35,7 @@ var table = []struct {
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,
 		wire.TCapUpdate, wire.TCapRelease, wire.TCapBusy, wire.TLeaseAck,
 		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck, wire.TLocksReturn, wire.TLoanReturn, wire.TSessionResume, wire.TQuotaRelease,
-		wire.TAwaitingSafe, wire.TUsageReport}},
+		wire.TAwaitingSafe, wire.TUsageReport, wire.TWatchUpdate}},
 	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
 	{wire.KindMDS, wire.RoleDaemon, []wire.Type{
 		wire.TQuotaNotice, wire.TCountOwners, wire.TPageFetch, wire.TPage, wire.TPageNotice, wire.TProbe,
@@ -85,6 +85,6 @@ var monQueries = map[string]wire.Role{
 }
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
-var daemonQueries = []string{"bad-reads", "balance", "caps", "client-clocks", "client-levels", "config", "damage", "encryption", "failing-schedules", "health", "help", "kept", "locks", "long-waits", "maps", "mirrors",
+var daemonQueries = []string{"audit", "audit-backlog", "bad-reads", "balance", "caps", "client-clocks", "client-levels", "config", "damage", "encryption", "failing-schedules", "health", "help", "kept", "locks", "long-waits", "maps", "mirrors",
 	"metrics", "network", "objects", "ops", "path", "paths", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "schedules", "sessions", "slow", "stats", "status", "store",
 	"subtrees", "throttle", "top", "trace-read", "users", "version", "why"}

@@ -47,7 +47,7 @@ func checkSquashed(m *wire.Request, in Inode) errno.Code {
 			return errno.OK
 		}
 		return in.require(search)
-	case wire.OpReaddir:
+	case wire.OpReaddir, wire.OpWatch:
 		return in.require(read)
 	case wire.OpOpen:
 		return checkOpen(m, in)

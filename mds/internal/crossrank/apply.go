@@ -39,6 +39,33 @@ func (p *part) apply(ent *update.Entry, dirPath string) {
 			p.exported(ent, n.dn, n.Was, false) // the row redirects requests until the index does
 		}
 	}
+	p.noteEvents(ent, changed)
+}
+
+// noteEvents follows the change.
+func (p *part) noteEvents(ent *update.Entry, changed []nameChange) {
+	arrives, departs := wire.ChangeCreated, wire.ChangeRemoved
+	if p.prepare.Op == wire.OpRename {
+		arrives, departs = wire.ChangeMovedTo, wire.ChangeMovedFrom
+	}
+	ent.Author = p.prepare.Client
+	for _, n := range changed {
+		switch {
+		case isFrag(n.Name):
+			return
+		case n.Now.Ino != 0:
+			ent.NoteName(arrives, n.dn)
+		default:
+			ent.Events = append(ent.Events, update.Event{Kinds: departs, Dentry: n.dn, Ino: n.Was.Ino, Type: n.Was.Type})
+		}
+	}
+	for _, x := range p.inodes {
+		if x.Got.None() || x.Lost.None() {
+			ent.NoteLinks(x.in)
+		} else {
+			ent.NoteMoved(x.in)
+		}
+	}
 }
 
 // timeOf returns the mtime that d gets. A participant may commit after the caller has returned, so it

@@ -125,6 +125,7 @@ func (d draft) rename(src link, moved wire.Lead) errno.Code {
 		d.failIf(old.Ino != 0 && !movedDir && oldDir, errno.EISDIR)
 		d.name(src, moved, wire.Lead{})
 		d.inode(old, dst, link{})
+		d.replaced = old.Ino
 	}
 	d.name(dst, old, moved)
 	d.inode(moved, src, dst)

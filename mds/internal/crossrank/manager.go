@@ -51,6 +51,8 @@ type Deps struct {
 
 // Manager holds the transactions that a rank coordinates or takes part in.
 type Manager struct {
+	Audited func(dir *cache.Inode) wire.Audited // may be nil
+
 	Deps
 	Coordinator *twophase.Coordinator
 	*twophase.Participant[*Participation]

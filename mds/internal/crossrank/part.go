@@ -77,6 +77,22 @@ func (p *part) dirPath() string {
 	return p.Replicas.Ancestors.Path(p.names[len(p.names)-1].dn.Parent())
 }
 
+// audited tells whether the part changes an audited tree, or moves the root of one.
+func (p *part) audited() (audited wire.Audited) {
+	if p.Audited == nil {
+		return audited
+	}
+	for _, n := range p.names {
+		audited = max(audited, p.Audited(n.dn.Parent()))
+	}
+	for _, x := range p.inodes {
+		if x.in.IsDir() && p.Audited(x.in) == wire.AuditedYes {
+			return wire.AuditedYes
+		}
+	}
+	return audited
+}
+
 // plan looks the objects up and names their locks, the version locks in the given mode. It returns
 // EAGAIN for what is frozen: waiting for that with locks held at other ranks could deadlock.
 func (p *part) plan(q *request.Request, version locker.Mode) errno.Code {

@@ -48,7 +48,9 @@ func (x *Participation) Apply(*request.Request) errno.Code {
 	if vote.Errno != 0 {
 		return x.refuse(vote)
 	}
-	x.part.Locked(x, vote.Found, x.part.dirPath())
+	vote.Path = x.part.dirPath()
+	vote.Audited = x.part.audited()
+	x.part.Locked(x, vote)
 	if x.Redo() {
 		return errno.OK
 	}

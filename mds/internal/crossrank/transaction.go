@@ -34,6 +34,9 @@ type transaction struct {
 	failed  errno.Code // the final answer
 	dstPath string
 
+	dstAudited wire.Audited
+	replaced   wire.Ino // by a rename
+
 	tries   int
 	retryAt int64
 }
@@ -172,6 +175,7 @@ func (t *transaction) onVote(from wire.Rank, m *wire.Prepared) {
 		t.retryLater()
 	default:
 		t.dstPath = cmp.Or(m.Path, t.dstPath)
+		t.dstAudited = max(m.Audited, t.dstAudited)
 		t.q.Wake()
 	}
 }
@@ -252,6 +256,8 @@ func (t *transaction) commit(whiteout wire.Ino) {
 	}
 	ent, path := t.Updates.Begin(), cmp.Or(t.dstPath, t.local.dirPath())
 	t.local.apply(ent, path)
+	ent.RemoteDir, ent.RemoteAudited = t.dstPath, t.dstAudited
+	ent.Replaced = t.replaced
 	t.Whiteout(ent, q, first.dn, whiteout)
 	t.Coordinator.Commit(&ent.Update, t.id, path, &t.ballot)
 	q.Commit(ent, ino)

@@ -89,6 +89,7 @@ type Caps struct {
 	ReadDelegations ReadDelegations
 	Publication     *Publication
 	Trimmer         RangeTrimmer
+	Watchers        Watchers // may be nil
 
 	moves    inlineMoves
 	stats    Stats

@@ -200,6 +200,7 @@ func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 	v := &in.Rec
 	st.Ino, st.Attr, st.Target, st.Flags = v.Ino, in.Attr(), v.Target, v.Flags()
 	st.Realm, st.Embedded = c.Subtrees.Realm(in), c.ShowsEmbedded(in)
+	st.Watched = c.Watched(in)
 	st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq
 	if in.IsReg() {
 		showLayout(s, v, st)

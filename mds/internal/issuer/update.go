@@ -94,6 +94,7 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 	} else if before&writeCaps != 0 {
 		c.Trimmer.Watch(in)
 	}
+	c.noteClose(s, in, rec, m)
 	c.setWanted(in, rec, m.Wanted&rec.Wanted|c.Host.Permitted(s, in, m.Wanted&^rec.Wanted))
 	if KnowsSnapshots(s) {
 		rec.Mapped, rec.Stores = m.Mapped, m.Stores

@@ -84,5 +84,6 @@ func (t *Tree) Whiteout(ent *update.Entry, q *request.Request, dn *cache.Dentry,
 		rec := record.Inode{Ino: ino, Mode: record.ModeChar}
 		t.InitRecord(&rec, q, dn.Parent())
 		t.Bind(ent, dn, record.Primary, t.Cache.Add(rec))
+		ent.NoteName(wire.ChangeCreated, dn)
 	}
 }

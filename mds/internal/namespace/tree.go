@@ -85,7 +85,9 @@ func (t *Tree) Unlink(ent *update.Entry, dn *cache.Dentry, in *cache.Inode) {
 	}
 	t.Unbind(ent, dn)
 	Touch(in, t.Env.Wall)
-	if in.Rec.Nlink--; in.Rec.Nlink > 0 {
+	in.Rec.Nlink--
+	ent.NoteLinks(in)
+	if in.Rec.Nlink > 0 {
 		ent.AddDentry(in.Primary())
 		return
 	}

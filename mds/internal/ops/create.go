@@ -179,6 +179,7 @@ func (s *Server) commitInode(q *request.Request, dn *cache.Dentry, in *cache.Ino
 		s.Recreated(q.Session, in)
 	}
 	ent := s.Updates.Begin()
+	ent.NoteName(wire.ChangeCreated, dn)
 	ent.AddDentry(dn)
 	ent.AddHeader(in.Dir()) // so that every directory gets an object
 	q.Commit(ent, in.Ino())

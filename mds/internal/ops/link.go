@@ -68,6 +68,8 @@ func (s link) Apply(q *request.Request) errno.Code {
 		ent.AddDentry(in.Primary())
 	}
 	s.Bind(ent, dn, kind, in)
+	ent.NoteName(wire.ChangeCreated, dn)
+	ent.NoteLinks(in)
 	s.TouchDir(dn.Dir())
 	q.Commit(ent, in.Ino())
 	return q.Reply(&wire.Reply{Target: q.Stat(in), Lease: s.Caps.Leases.GrantOwn(dn, q.Session)})

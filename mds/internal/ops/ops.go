@@ -5,6 +5,7 @@
 package ops
 
 import (
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -75,6 +76,7 @@ func (s *Server) Register() {
 	s.Requests.Unfinished = s.unfinished
 	s.vxattrs = s.statisticsVxattrs()
 	s.addLayoutVxattrs()
+	s.AddVxattr(auditlog.Xattr, Vxattr{Get: setaudit{s}.show, Set: setaudit{s}, inherited: true})
 	s.AddVxattr(lostdata.GuessedXattr, Vxattr{Set: acceptGuess{s}})
 }
 

@@ -165,6 +165,7 @@ func (s rename) Apply(q *request.Request) errno.Code {
 		return e
 	}
 	ent, shown := s.Updates.Begin(), in
+	noteRename(ent, q)
 	if old != nil && !exchanges(q) {
 		s.Unlink(ent, dst, old)
 		s.Strays.Consider(old)
@@ -198,6 +199,22 @@ func (s rename) Apply(q *request.Request) errno.Code {
 		q.Stamp = q.Pos // a replay would give the whiteout another number
 	}
 	return q.Reply(rep)
+}
+
+// noteRename precedes the change. In an exchange both names stay, and get other inodes.
+func noteRename(ent *update.Entry, q *request.Request) {
+	arrives := func(at, from *cache.Dentry) {
+		ent.Events = append(ent.Events,
+			update.Event{Kinds: wire.ChangeMovedTo, Dentry: at, Inode: from.Inode(), Ino: from.Ino(), Type: from.Type()})
+		ent.NoteMoved(from.Inode())
+	}
+	if exchanges(q) {
+		arrives(q.Dn, q.Dn2)
+	} else {
+		ent.NoteName(wire.ChangeMovedFrom, q.Dn)
+		ent.Replaced = q.Dn2.Ino()
+	}
+	arrives(q.Dn2, q.Dn)
 }
 
 // linkage is what moves from one dentry to another.

@@ -61,6 +61,7 @@ func (s unlink) Apply(q *request.Request) errno.Code {
 		return e
 	}
 	ent := s.Updates.Begin()
+	ent.NoteName(wire.ChangeRemoved, dn)
 	s.Unlink(ent, dn, in)
 	s.TouchDir(dn.Dir())
 	q.Commit(ent, in.Ino())

@@ -74,6 +74,8 @@ type Access interface {
 
 // Recovery is ready to Start once its exported fields are set.
 type Recovery struct {
+	ReplayAudit func(*record.Entry) error // may be nil
+
 	*subtree.Locator
 	Log      *mdlog.Log
 	Updates  *update.Journal

@@ -43,6 +43,11 @@ func (r *Recovery) apply(e *record.Entry, rec journal.Record) error {
 	if err := r.Sessions.Absences.Replay(e); err != nil {
 		return err
 	}
+	if r.ReplayAudit != nil {
+		if err := r.ReplayAudit(e); err != nil {
+			return err
+		}
+	}
 	r.Inos.Replay(e.InoEnd, 0)
 	if s := r.Sessions.Get(e.Session); s != nil && e.Tid != 0 {
 		s.Done.Acknowledge(e.Oldest)

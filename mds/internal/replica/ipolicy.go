@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -12,7 +13,7 @@ import (
 )
 
 // policyXattrs are the xattrs that apply to a directory's descendants.
-var policyXattrs = []string{"ceph.dir.pin.distributed", "ceph.dir.pin.random", record.LayoutXattr}
+var policyXattrs = []string{auditlog.Xattr, "ceph.dir.pin.distributed", "ceph.dir.pin.random", record.LayoutXattr}
 
 // Ancestors replicates ipolicy, which guards a directory's location and pins. A rank has replicas
 // of the ancestors of its subtrees, so paths and inherited pins need no messages. It reads them

@@ -23,6 +23,7 @@ func (q *Request) DependOn(objects ...*stamp.Object) {
 
 // Commit submits the request's entry. ino is the inode that the reply to a resend will show.
 func (q *Request) Commit(e *update.Entry, ino wire.Ino) {
+	e.Request = q.Request
 	q.Pos = q.p.Sessions.Commit(e, q.Session, q.Tid, ino, q.Stamp)
 }
 
@@ -48,7 +49,7 @@ func (q *Request) StatDir(dir *cache.Inode) *wire.InodeStat {
 		return nil
 	}
 	return &wire.InodeStat{Ino: dir.Ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: dir.Attr(),
-		Realm: q.p.Subtrees.Realm(dir), Embedded: q.p.Caps.ShowsEmbedded(dir)}
+		Realm: q.p.Subtrees.Realm(dir), Embedded: q.p.Caps.ShowsEmbedded(dir), Watched: q.p.Caps.Watched(dir)}
 }
 
 // Reply sends rep once Stamp is durable, and returns OK. The reply to an update is early: it does

@@ -43,6 +43,8 @@ type Tracker struct {
 	Propagating func(*cache.Inode)
 	// Probing reports whether the sizes of dead writers' files are about to be known.
 	Probing func() bool
+	// LinkEdited is called with a link of a file that has changed.
+	LinkEdited func(*cache.Dentry)
 	// MixedFormats keeps RChange, RXattrBytes and RLinks at zero, so that ranks of older versions
 	// can read all records.
 	MixedFormats bool
@@ -80,6 +82,7 @@ func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64)
 		unconfirmed: map[wire.Ino]bool{}, queries: map[query]bool{}}
 	s.InSnapshots = func(*cache.Inode) bool { return false }
 	s.Propagating = func(*cache.Inode) {}
+	s.LinkEdited = func(*cache.Dentry) {}
 	s.Probing = func() bool { return false }
 	s.edits.byIno = map[wire.Ino]*edit{}
 	s.Hooks.Gather, locks.Deltas = locks.Read, s

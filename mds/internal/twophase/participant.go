@@ -20,6 +20,7 @@ type Part struct {
 	pos     journal.Pos // of the "prepared" record
 	found   wire.Lead
 	path    string
+	audited wire.Audited
 	waiters waits.List
 }
 
@@ -123,14 +124,16 @@ func (t *Participant[W]) OnPrepare(from wire.Rank, m *wire.Prepare) {
 }
 
 // Locked votes for a part that holds its locks and can be applied. A redo is applied at once.
-func (t *Participant[W]) Locked(w W, found wire.Lead, path string) {
+func (t *Participant[W]) Locked(w W, vote wire.Prepared) {
 	p := w.base()
 	if p.Redo() {
 		t.apply(w)
 		return
 	}
 	p.pos = t.host.Journal(p.record(record.Prepared))
-	p.state, p.found, p.path = prepared, found, path
+	p.state = prepared
+	p.found = vote.Found
+	p.path, p.audited = vote.Path, vote.Audited
 	t.vote(p)
 }
 
@@ -143,7 +146,7 @@ func (t *Participant[W]) Refuse(w W, no *wire.Prepared) {
 }
 
 func (t *Participant[W]) vote(p *Part) {
-	m := &wire.Prepared{ID: p.Request.ID, Found: p.found, Path: p.path, Asks: p.state == inDoubt}
+	m := &wire.Prepared{ID: p.Request.ID, Found: p.found, Path: p.path, Audited: p.audited, Asks: p.state == inDoubt}
 	t.out.Send(p.Coordinator, p.pos, m)
 }
 

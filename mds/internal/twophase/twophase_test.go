@@ -24,7 +24,7 @@ type pair struct {
 func (p *pair) Send(_ wire.Rank, _ journal.Pos, m wire.Message) { p.mail = append(p.mail, m) }
 func (p *pair) End() journal.Pos                                { return 0 }
 func (p *pair) New() *Part                                      { return &Part{} }
-func (p *pair) Lock(w *Part)                                    { p.participant.Locked(w, wire.Lead{}, "") }
+func (p *pair) Lock(w *Part)                                    { p.participant.Locked(w, wire.Prepared{}) }
 func (p *pair) Unlock(*Part)                                    {}
 
 func (p *pair) Journal(rec record.Transaction) journal.Pos {

@@ -15,6 +15,7 @@ import (
 type Entry struct {
 	record.Update
 	cache.Change
+	Cause
 	ReplyStamp journal.Pos  // of the early reply to Update.Session
 	Edited     *cache.Inode // see AddEdit
 	unstamped  bool
@@ -27,10 +28,11 @@ func (e *Entry) AddEdit(in *cache.Inode) {
 	e.Edited = in
 }
 
-// Hooks tell the components above of stamped entries. Either may be nil.
+// Hooks tell the components above of stamped entries. Each may be nil.
 type Hooks struct {
-	Changing  func(e *Entry, primary *cache.Dentry) // before its record is encoded
-	Submitted func(*cache.Change)
+	Submitting func(*Entry)                          // also for an unstamped one; it may add to Parts
+	Changing   func(e *Entry, primary *cache.Dentry) // before its record is encoded
+	Submitted  func(*cache.Change)
 }
 
 // Journal submits a rank's entries, one at a time.
@@ -60,6 +62,7 @@ func (j *Journal) Begin() *Entry {
 	e := &j.entry
 	e.Reset()
 	e.Update = record.Update{Dentries: e.Dentries[:0], Headers: e.Headers[:0], Parts: j.deferred}
+	e.Cause = Cause{Events: e.Events[:0]}
 	e.ReplyStamp, e.Edited, e.unstamped = 0, nil, false
 	j.open, j.deferred = true, nil
 	return e
@@ -80,6 +83,9 @@ func (j *Journal) Submit(e *Entry) journal.Pos {
 		if dn.Kind() == record.Primary && !e.unstamped && j.hooks.Changing != nil {
 			j.hooks.Changing(e, dn)
 		}
+	}
+	if j.hooks.Submitting != nil {
+		j.hooks.Submitting(e)
 	}
 	start := j.log.End()
 	segment := start

@@ -102,6 +102,9 @@ func (n *node) bind(staging, target string, flags uintptr) error {
 			return err
 		}
 	}
+	if slices.Contains(source.MountOptions, "ro") { // with the option inotify, its superblock is writable
+		flags |= unix.MS_RDONLY
+	}
 	return n.host.Mount("", target, unix.MS_BIND|unix.MS_REMOUNT|flags)
 }
 

@@ -65,6 +65,7 @@ var codes = []codeInfo{
 	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},
 	{"MIRROR_BEHIND", sevWarn, "A mirror's target has missed three rounds, and is over an hour old.", "read the log of `capstan mirror`; if it has ended for good, run `capstan mirror promote DIR`"},
 	{"MIRROR_INCOMPLETE", sevWarn, "The last round of a mirror could not copy everything.", "`capstan mirror SRC DST --status` names what it lacks, and its log says why"},
+	{"AUDIT_BEHIND", sevWarn, "A rank cannot store its audit log. Once 8 MiB of records wait, it drops further ones.", "repair the metadata pool, or free space; `capstan audit show` says what was dropped"},
 	{"SCHEDULE_FAILING", sevWarn, "A snapshot schedule has failed at its last attempt.", "`capstan snap schedules` gives each cause; a schedule is tried again within five minutes"},
 	{"VOLUME_UNUSABLE", sevWarn, "The directory or snapshot of an adopted volume is gone, or another has its path. Pods cannot attach it.", "move the directory back, or run `capstan volume rm NAME`, which deletes no files"},
 	{"CLONE_LEFT", sevWarn, "The clone of a volume was interrupted. Its files and its snapshot take space.", "start a CSI controller, which removes it; one that runs does so within an hour, or logs why not"},

@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/why"
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
@@ -158,6 +159,10 @@ func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(War
 	var failing mds.Schedules
 	if c.Ask(ctx, name, "failing-schedules", &failing) == nil && len(failing.List) > 0 {
 		add(scheduleWarning(failing))
+	}
+	var audit auditlog.Status
+	if c.Ask(ctx, name, "audit", &audit) == nil && audit.Problem != "" {
+		add(warn("AUDIT_BEHIND", name, "", "%s cannot store its audit log, and has dropped %d records: %s", name, audit.Dropped, audit.Problem))
 	}
 	var mirrors []mds.Mirror
 	if c.Ask(ctx, name, "mirrors", &mirrors) == nil {

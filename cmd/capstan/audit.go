@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/audit"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+)
+
+func auditCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "audit", Short: "Record and show who deletes, renames and changes permissions",
+		Long: "These commands need an admin key. Paths lie in a mount, unless --direct is given."}
+	cmd.AddCommand(
+		auditSwitchCmd("on DIR", "Record deletions, renames and changes of permissions below a directory", auditlog.On),
+		auditSwitchCmd("off DIR", "Stop recording; the records stay", auditlog.Off),
+		auditShowCmd())
+	return cmd
+}
+
+// withAuditTarget completes a command whose argument is a path.
+func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) error) *cobra.Command {
+	var f confFlags
+	f.add(cmd)
+	direct := cmd.Flags().Bool("direct", false, "the path is one in the file system, not on a mount")
+	cmd.Args = cobra.ExactArgs(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		env, err := f.tool()
+		if err != nil {
+			return err
+		}
+		cluster, err := audit.Connect(cmd.Context(), env)
+		if err != nil {
+			return err
+		}
+		defer func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), audit.Patience)
+			defer cancel()
+			err = errors.Join(err, cluster.Close(ctx))
+		}()
+		target, err := cluster.Resolve(cmd.Context(), args[0], *direct)
+		if err != nil {
+			return fmt.Errorf("%s: %w", args[0], err)
+		}
+		return run(cluster, target)
+	}
+	return cmd
+}
+
+var auditStates = map[string]string{
+	auditlog.On:        "is audited",
+	auditlog.Inherited: "is still audited, because a directory above it is",
+	auditlog.Off:       "is not audited",
+}
+
+func auditSwitchCmd(use, short, value string) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short}
+	return withAuditTarget(cmd, func(cluster *audit.Cluster, dir audit.Target) error {
+		state, err := cluster.Set(cmd.Context(), dir, value)
+		if err != nil {
+			return fmt.Errorf("%s: %w", dir.Path, err)
+		}
+		if state != value {
+			return fmt.Errorf("%s %s", printable.Escape(dir.Path), auditStates[state])
+		}
+		_, err = printable.Fprintf(cmd.OutOrStdout(), "%s %s\n", dir.Path, auditStates[state])
+		return err
+	})
+}
+
+func auditShowCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "show PATH", Short: "Show who has deleted, renamed or changed a path",
+		Long: `Shows the records of PATH and of all that is below it, and the renames and deletions of the
+directories above it, oldest first. PATH need not exist. The records have paths within the file system.
+Standard error says which records the log has dropped. Times are written as for capstan events.`}
+	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each record")
+	since := cmd.Flags().String("since", "", "show records from this `time` on")
+	return withAuditTarget(cmd, func(cluster *audit.Cluster, target audit.Target) (err error) {
+		report := audit.Report{Target: target, JSON: *asJSON, Out: cmd.OutOrStdout(), Note: func(text string) { cmd.PrintErrln(text) }}
+		if *since != "" {
+			if report.Since, err = inspect.ParseTime(*since, time.Now()); err != nil {
+				return fmt.Errorf("--since: %w", err)
+			}
+		}
+		return report.Print(cmd.Context(), cluster)
+	})
+}

@@ -1,0 +1,189 @@
+package fuse
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse/internal/inotify"
+	"github.com/capstan-fs/capstan/internal/base/changes"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// inotifier is the mount option inotify. One thread repeats the changes of other hosts as system calls
+// (replay.go), and its requests go to a file system that only pretends to apply them (pretend.go).
+type inotifier struct {
+	follower *inotify.Follower
+	replayer *replayer
+	server   *fuse.ProtocolServer // of the pretender
+	state    *mountstate.State    // or nil
+	readOnly bool                 // as mounted
+
+	thread atomic.Uint32
+	former []uint32 // that thread in earlier processes
+}
+
+// attachInotify is called before any request but INIT is served.
+func (s *Server) attachInotify(cfg Config, o options) error {
+	if !o.inotify || s.fs.c.ReadOnly() { // nothing changes in a snapshot
+		return nil
+	}
+	n := &inotifier{replayer: newReplayer(s.fs, &s.point), readOnly: o.flags&unix.MS_RDONLY != 0}
+	if s.succession != nil {
+		n.state = s.succession.State
+		n.former = slices.Clone(n.state.Inotify.Threads[:])
+	}
+	n.follower = inotify.New(surveyor{s.fs.c}, n.replayer, s.point.dev, n.state, s.log)
+	n.server = fuse.NewProtocolServer(n.replayer.pretender, logPanics(*deviceOptions(cfg, o), s.log))
+	if _, st := n.server.HandleRequest([][]byte{s.dev.init}, [][]byte{make([]byte, maxHead)}); !st.Ok() {
+		return fmt.Errorf("mount option inotify: repeat the kernel's INIT request: %v", st)
+	}
+	s.dev.inotify = n
+	return nil
+}
+
+// startInotify returns when the thread has found that it can do its work.
+func (s *Server) startInotify() error {
+	n := s.dev.inotify
+	if n == nil {
+		return nil
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		<-s.done
+		stop()
+	}()
+	started := make(chan error)
+	go n.run(ctx, started)
+	if err := <-started; err != nil {
+		return fmt.Errorf("mount option inotify: %w", err)
+	}
+	return nil
+}
+
+func (n *inotifier) run(ctx context.Context, started chan<- error) {
+	runtime.LockOSThread()              // never unlocked: it gets a working directory of its own
+	if unix.Gettid() == unix.Getpid() { // that of the first thread would count as the process's
+		defer runtime.UnlockOSThread()
+		other := make(chan error)
+		go n.run(ctx, other)
+		started <- <-other
+		return
+	}
+	n.thread.Store(uint32(unix.Gettid()))
+	defer n.thread.Store(0)
+	if state := n.state; state != nil {
+		state.Inotify.Threads[int(state.Generation)%len(state.Inotify.Threads)] = n.thread.Load()
+	}
+	err := unix.Unshare(unix.CLONE_FS)
+	if err == nil && n.readOnly {
+		err = makeSuperblockWritable(n.replayer.point)
+	}
+	if err == nil {
+		err = n.replayer.probe()
+	}
+	started <- err
+	if err == nil {
+		n.follower.Run(ctx)
+	}
+}
+
+// makeSuperblockWritable leaves the mount itself read-only, and so all its copies in other namespaces.
+func makeSuperblockWritable(point *mountpoint) error {
+	root, err := point.open()
+	if err != nil {
+		return err
+	}
+	defer closePath(root)
+	config, err := unix.Fspick(root, "", unix.FSPICK_CLOEXEC|unix.FSPICK_EMPTY_PATH)
+	if err != nil {
+		return fmt.Errorf("a read-only mount needs Linux 5.12: fspick: %w", err)
+	}
+	return errors.Join(unix.FsconfigSetFlag(config, "rw"), unix.FsconfigReconfigure(config), unix.Close(config))
+}
+
+// route returns the server of a request, or else the error to answer with.
+func (n *inotifier) route(usual *fuse.ProtocolServer, req []byte) (*fuse.ProtocolServer, syscall.Errno) {
+	op, p := opcode(req), n.replayer.pretender
+	node, thread := binary.NativeEndian.Uint64(req[16:]), binary.NativeEndian.Uint32(req[32:])
+	own := thread != 0 && thread == n.thread.Load()
+	switch {
+	case own && p.truthful.Load() && !isChange(req) && !isStandIn(node):
+		return usual, 0
+	case own && pretended[op%numOps]:
+		return n.server, 0
+	case own || isStandIn(node):
+		return nil, syscall.EIO
+	case thread != 0 && slices.Contains(n.former, thread) && killed(thread):
+		return nil, syscall.EINTR // its process has died in the middle of a replay (IN1)
+	case n.readOnly && needsWriteAccess(req) && p.fs.mounted.refresh().readOnly:
+		return nil, syscall.EROFS // a bind mount of it may have been made writable
+	}
+	n.follower.NoteCaller(thread)
+	p.attrs.await()
+	return usual, 0
+}
+
+func needsWriteAccess(req []byte) bool {
+	op := opcode(req)
+	if op == opOpen && len(req) >= inHeader+4 && binary.NativeEndian.Uint32(req[inHeader:])&unix.O_ACCMODE != unix.O_RDONLY {
+		return true
+	}
+	return op != opIoctl && op != opWrite && isChange(req)
+}
+
+// replaysIn reports whether names in a directory must get no timeout at the moment. n may be nil.
+func (n *inotifier) replaysIn(dir uint64) bool { return n != nil && n.replayer.pretender.concerns(dir) }
+
+// resize runs fn, which changes the kernel's size of a file, again if a replay may have undone that. n may
+// be nil.
+func (n *inotifier) resize(fn func()) {
+	if n == nil {
+		fn()
+		return
+	}
+	for gate, again := &n.replayer.pretender.attrs, true; again; {
+		before := gate.await()
+		fn()
+		again = gate.await() != before
+	}
+}
+
+// pause keeps the thread out of the mount until resume is called. It gives up after a while. n may be nil.
+func (n *inotifier) pause() (resume func()) {
+	const patience = 2 * time.Second
+	if n != nil {
+		select {
+		case n.replayer.turn <- struct{}{}:
+			return func() { <-n.replayer.turn }
+		case <-time.After(patience):
+		}
+	}
+	return func() {}
+}
+
+// InotifyStats are zero without the mount option inotify.
+func (s *Server) InotifyStats() inotify.Stats {
+	if s.dev.inotify == nil {
+		return inotify.Stats{}
+	}
+	return s.dev.inotify.follower.Stats()
+}
+
+// surveyor implements inotify.Client.
+type surveyor struct{ *client.Client }
+
+func (s surveyor) Survey(ctx context.Context, ino wire.Ino, limit int) ([]changes.Entry, error) {
+	return s.Client.Survey(&client.Caller{Op: "inotify", Ino: ino, Cancel: ctx.Done()}, ino, limit)
+}
