@@ -118,14 +118,16 @@ func (n *inotifier) route(usual *fuse.ProtocolServer, req []byte) (*fuse.Protoco
 	op, p := opcode(req), n.replayer.pretender
 	node, thread := binary.NativeEndian.Uint64(req[16:]), binary.NativeEndian.Uint32(req[32:])
 	own := thread != 0 && thread == n.thread.Load()
+	// The kernel may also write a program's dirty pages back in the name of that thread (W6).
+	replays := pretended[op%numOps] || isChange(req) && op != opWrite
 	switch {
-	case own && p.truthful.Load() && !isChange(req) && !isStandIn(node):
+	case own && !isStandIn(node) && (!replays || p.truthful.Load() && !isChange(req)):
 		return usual, 0
 	case own && pretended[op%numOps]:
 		return n.server, 0
 	case own || isStandIn(node):
 		return nil, syscall.EIO
-	case thread != 0 && slices.Contains(n.former, thread) && killed(thread):
+	case replays && thread != 0 && slices.Contains(n.former, thread) && killed(thread):
 		return nil, syscall.EINTR // its process has died in the middle of a replay (IN1)
 	case n.readOnly && needsWriteAccess(req) && p.fs.mounted.refresh().readOnly:
 		return nil, syscall.EROFS // a bind mount of it may have been made writable
@@ -172,6 +174,12 @@ func (n *inotifier) pause() (resume func()) {
 	}
 	return func() {}
 }
+
+// beforeUnmount keeps the thread from making the mount busy for a moment. n may be nil.
+func (n *inotifier) beforeUnmount() { time.AfterFunc(time.Second, n.pause()) }
+
+// BeforeUnmount is for a mount that another process is about to unmount.
+func (s *Server) BeforeUnmount() { s.dev.inotify.beforeUnmount() }
 
 // InotifyStats are zero without the mount option inotify.
 func (s *Server) InotifyStats() inotify.Stats {

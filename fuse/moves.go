@@ -92,6 +92,13 @@ func (t *places) removed(id uint64) {
 	}
 }
 
+// alive reports whether the kernel has a directory, and does not take it for removed.
+func (t *places) alive(id uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return id == t.top || t.all[id] != nil && t.all[id].at != nowhere
+}
+
 // attempt records that a thread is to move node id. It refuses a call that has failed once.
 func (m *moves) attempt(id uint64, from place, thread uint32) bool {
 	a := attempt{thread: thread, began: time.Now()}

@@ -234,6 +234,16 @@ func (r *replayer) Replay(watched inotify.Handle, c wire.Change) error {
 	if c.Name == "" {
 		return r.replayInode(watched, c)
 	}
+	if !r.fs.places.alive(watched.Node) { // its watches have ended
+		return nil
+	}
+	if err := r.replayEntry(watched, c); err != nil && r.fs.places.alive(watched.Node) {
+		return err
+	}
+	return nil
+}
+
+func (r *replayer) replayEntry(watched inotify.Handle, c wire.Change) error {
 	at, err := r.entryIn(watched, c.Name)
 	if err != nil {
 		return err
@@ -262,6 +272,9 @@ func (r *replayer) Replay(watched inotify.Handle, c wire.Change) error {
 }
 
 func (r *replayer) Rename(from inotify.Handle, name string, to inotify.Handle, c wire.Change) error {
+	if !r.fs.places.alive(from.Node) || !r.fs.places.alive(to.Node) {
+		return unix.ENOENT
+	}
 	source, err := r.entryIn(from, name)
 	if err != nil {
 		return err

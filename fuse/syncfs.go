@@ -64,6 +64,9 @@ func (fs *fileSystem) beforeStatfs(h *fuse.InHeader) {
 	if fs.hold.broken.Load() && runs(h.Pid, "umount") {
 		fs.syncAll(h)
 	}
+	if fs.dev.inotify != nil && runs(h.Pid, "umount") && fs.callerOf(h).UID == 0 {
+		fs.dev.inotify.beforeUnmount()
+	}
 }
 
 // beforeOpen flushes for `sync -f`. Few other programs open with its flags, and only they pay for a

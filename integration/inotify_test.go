@@ -212,6 +212,29 @@ func TestInotifyMisleadsNoOtherThread(t *testing.T) {
 	}
 }
 
+// W6: the replay of one host's writes meets the dirty pages of the other's mapping.
+func TestInotifyLosesNoStoreToAMapping(t *testing.T) {
+	c := harness.Up(t, oneOSD)
+	a, b := c.Mount(), c.Mount("-o", "inotify")
+	h := inotifyOn(t, b)
+	must(t, os.WriteFile(a+"/f", make([]byte, 4096), 0o644))
+	h.settle(a)
+	f, err := os.OpenFile(b+"/f", os.O_RDWR, 0)
+	must(t, err)
+	page, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	defer func() { must(t, errors.Join(unix.Munmap(page), f.Close())) }()
+	for round := range byte(10) {
+		sh(t, a, "echo x 1<>f; sync f")
+		page[100] = round + 1
+		h.await("close f")
+		must(t, f.Sync())
+		if data, err := os.ReadFile(a + "/f"); err != nil || data[100] != round+1 {
+			t.Fatalf("store %d is lost: %v", round, err)
+		}
+	}
+}
+
 func TestInotifyOnAReadOnlyMount(t *testing.T) {
 	c := harness.Up(t, oneOSD)
 	a, b, bound := c.Mount(), c.Mount("-o", "ro,inotify"), t.TempDir()

@@ -9,6 +9,7 @@ package inotify
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -203,7 +204,7 @@ func (f *Follower) replay(ino wire.Ino, w *watch, c wire.Change) {
 func (f *Follower) replayedAs(ino wire.Ino, w *watch, c wire.Change, err error) {
 	if err != nil {
 		f.failed.Add(1)
-		f.suspend(ino, w, err)
+		f.suspend(ino, w, fmt.Errorf("replay the changes %#x of %q: %w", c.Kinds, c.Name, err))
 		return
 	}
 	f.replayed.Add(1)
@@ -260,7 +261,7 @@ func (f *Follower) catchUp(ctx context.Context, ino wire.Ino, w *watch) {
 	began, failures := time.Now(), f.failed.Load()
 	survey, err := f.client.Survey(ctx, ino, maxNames)
 	if err != nil {
-		f.suspend(ino, w, err)
+		f.suspend(ino, w, fmt.Errorf("survey: %w", err))
 		return
 	}
 	for i, c := range f.memory.missed(ino, survey, wire.TimeOf(w.since.Add(-clockSlack))) {

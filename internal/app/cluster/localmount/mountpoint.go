@@ -1,6 +1,7 @@
 package localmount
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -172,6 +173,9 @@ func Unmount(dir string, how UnmountMode) error {
 			flags |= unix.MNT_DETACH
 		}
 		err := unix.Unmount(m.Point, flags)
+		if errors.Is(err, unix.EBUSY) && stepsAside(m) {
+			err = unix.Unmount(m.Point, flags)
+		}
 		if errors.Is(err, unix.EBUSY) {
 			return busyError(dir, m.Point)
 		}
@@ -191,6 +195,13 @@ func Unmount(dir string, how UnmountMode) error {
 		return fmt.Errorf("umount %s: %s", dir, strings.TrimSpace(string(out)+" ("+err.Error()+")"))
 	}
 	return nil
+}
+
+// stepsAside asks the mount's own process, which may be raising inotify events, to leave the mount.
+func stepsAside(m *Info) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	return m.HasControlSocket() && Ask(ctx, ControlSocket(m.Dev), "before-unmount", &struct{}{}) == nil
 }
 
 func busyError(dir, point string) error {

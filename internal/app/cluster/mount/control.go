@@ -51,6 +51,10 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	reg.Register("metrics", func(json.RawMessage) (any, error) {
 		return metrics.Text("mount:"+m.Point, mountMetrics(m.client, m.server))
 	})
+	reg.Register("before-unmount", func(json.RawMessage) (any, error) {
+		m.server.BeforeUnmount()
+		return struct{}{}, nil
+	})
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
 	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
