@@ -110,6 +110,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 // follow lets the kernel move a directory that another host has renamed. The answer then has no
 // timeouts, so that the next request shows whether the move was made.
 func (fs *fileSystem) follow(p place, e *client.Entry, thread uint32) {
+	if fs.dev.inotify.hasStandInAt(p) {
+		thread = listing // the same call will ask again, and only then move the directory
+	}
 	if e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR && fs.places.follow(p, e.Ino, thread) {
 		e.TTL, e.Attr.TTL = 0, 0
 	}

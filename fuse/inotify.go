@@ -148,6 +148,15 @@ func needsWriteAccess(req []byte) bool {
 // replaysIn reports whether names in a directory must get no timeout at the moment. n may be nil.
 func (n *inotifier) replaysIn(dir uint64) bool { return n != nil && n.replayer.pretender.concerns(dir) }
 
+// hasStandInAt reports whether the kernel still has one under a name. n may be nil.
+func (n *inotifier) hasStandInAt(at place) bool {
+	if n == nil {
+		return false
+	}
+	s := n.replayer.pretender.arrival.Load()
+	return s != nil && s.absent == at && (&notifier{dev: n.replayer.fs.dev}).has(s.standIn)
+}
+
 // resize runs fn, which changes the kernel's size of a file, again if a replay may have undone that. n may
 // be nil.
 func (n *inotifier) resize(fn func()) {

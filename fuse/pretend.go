@@ -34,7 +34,8 @@ type pretender struct {
 	fuse.RawFileSystem
 	fs       *fileSystem
 	scene    atomic.Pointer[scene]
-	truthful atomic.Bool // the thread's lookups go to the real file system
+	arrival  atomic.Pointer[scene] // the last that has given a stand-in a name
+	truthful atomic.Bool           // the thread's lookups go to the real file system
 	attrs    attrGate
 }
 

@@ -189,6 +189,9 @@ func (r *replayer) entryIn(dir inotify.Handle, name string) (entry, error) {
 func (r *replayer) perform(s *scene, call func() error) (err error) {
 	s.standIn = r.standIn
 	r.pretender.scene.Store(s)
+	if s.absent != (place{}) {
+		r.pretender.arrival.Store(s)
+	}
 	defer r.pretender.scene.Store(&scene{})
 	for attempt := range replayAttempts {
 		s.sawPresent.Store(false)
@@ -322,6 +325,8 @@ func (r *replayer) reattach(at entry, arrived wire.Ino) {
 	if _, had := r.fs.places.nodeAt(at.place); had || len(r.fs.places.nodes(arrived)) > 0 {
 		r.truthfully(func() {
 			if fd, err := openName(at.fd, at.path); err == nil { // else the name is gone
+				node, _ := r.fs.places.nodeAt(at.place)
+				r.fs.places.used(node, uint32(unix.Gettid()))
 				closePath(fd)
 			}
 		})

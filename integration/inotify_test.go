@@ -138,6 +138,14 @@ func TestInotifyRaisesTheEventsOfALocalFileSystem(t *testing.T) {
 		t.Errorf("a local change must be reported once (IN5):\n%s", seen)
 	}
 
+	sh(t, a, "mkdir d/moving")
+	moving := inotifyOn(t, b+"/d/moving")
+	moving.settle(a + "/d/moving")
+	sh(t, a, "mv d/moving e")
+	got.settle(a + "/e")
+	moving.settle(b + "/e/moving") // the kernel's inode is still the same
+	sh(t, a, "rmdir e/moving")
+
 	sh(t, a, "echo 1 >out/file")
 	file := inotifyOn(t, b+"/out/file")
 	sh(t, a, "echo 2 >>out/file")
@@ -175,6 +183,22 @@ func TestInotifyLeavesSubmountsAndWorkingDirectories(t *testing.T) {
 	}
 	sh(t, b, "test -e mounted/point/inside")
 	must(t, errors.Join(open.Close(), unix.Unmount(b+"/mounted/point", 0)))
+}
+
+// W3: when the removal is replayed, the kernel already trusts the name of the new directory.
+func TestInotifyRemovesNoLiveDirectory(t *testing.T) {
+	c := harness.Up(t, oneOSD)
+	a, b := c.Mount(), c.Mount("-o", "inotify,name_cache=always")
+	h := inotifyOn(t, b)
+	must(t, os.Mkdir(a+"/d", 0o755))
+	h.settle(a)
+	for range 10 {
+		must(t, errors.Join(os.Remove(a+"/d"), os.Mkdir(a+"/d", 0o755), unix.Access(b+"/d", unix.X_OK)))
+		dir, err := os.OpenRoot(b + "/d")
+		must(t, err)
+		h.await("delete d/", "create d/")
+		must(t, errors.Join(dir.Mkdir("new", 0o755), dir.Remove("new"), dir.Close()))
+	}
 }
 
 // IN2 and W4: whatever is being replayed, a name leads to a whole file, and a log does not shrink.
@@ -308,7 +332,7 @@ func TestInotifyServesUnchangedPrograms(t *testing.T) {
 func TestInotifyCatchesUpAfterGaps(t *testing.T) {
 	c := harness.Up(t, oneOSD, harness.Args("--ranks", "2", "--standbys", "0"))
 	a, b := c.Mount(), c.Mount("-o", "inotify,restart")
-	sh(t, a, "mkdir -p top/{d,e}; touch top/d/gone{0..5}")
+	sh(t, a, "mkdir -p top/{d,e}; touch top/d/{unsent,gone{0..5}}")
 	h := inotifyOn(t, b+"/top/d")
 	tree, err := notified.NewCopy(b + "/top")
 	must(t, err)
@@ -324,7 +348,9 @@ func TestInotifyCatchesUpAfterGaps(t *testing.T) {
 		func() { c.Restart("mds.b") },
 		func() { c.Must("mount", "--takeover", b) },
 		crash,
-		func() { must(t, setPin(a+"/top/d", "0")) },
+		func() { // the export ends the subscription before the removal is sent
+			must(t, errors.Join(os.Remove(a+"/top/d/unsent"), setPin(a+"/top/d", "0")))
+		},
 	} {
 		writer := scriptOf(0, a+"/top", fmt.Sprintf(`cd "$1"; rm -f d/f*; for i in {1..200}; do echo $i >d/f$i; done
 			echo 1 >e/moved; mv e/moved d; echo 2 >>d/moved; mkdir -p e/s/t; mv e/s d/s%[1]d; chmod 7%[1]d0 d; rm d/gone%[1]d`, i))

@@ -25,6 +25,7 @@ var vxattrs = [...]struct{ name, says, page string }{
 	{"ceph.dir.pin.distributed", "1 hashes the subdirectories over the ranks", "ranks"},
 	{"ceph.dir.pin.random", "fraction (0 to 1) of new descendant directories to hash over the ranks", "ranks"},
 	{"ceph.dir.pin.shared", "1 spreads the entries over the ranks; reads as the number of ranks", "ranks"},
+	{"ceph.dir.audit", "1, 0 or inherited; only `capstan audit` may set it", "recovery"},
 	{wire.QuotaBytesXattr, "limit on rbytes + rxattrbytes, with an optional unit such as G; 0 removes it", "quotas"},
 	{wire.QuotaFilesXattr, "limit on rentries + rlinks; 0 removes it", "quotas"},
 }

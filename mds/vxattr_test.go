@@ -74,6 +74,8 @@ func TestVxattrsAreAsTheTableSays(t *testing.T) {
 		set := &wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: v.name, Xval: []byte("0")}
 		if New(Config{}).ops.Vxattr(v.name).Set == nil {
 			c.fails(set, eOPNOTSUPP)
+		} else if v.name == "ceph.dir.audit" { // this client lacks wire.ClientChanges
+			c.fails(set, ePERM)
 		} else {
 			c.must(set)
 		}

@@ -21,7 +21,7 @@ func followsChanges(seed uint64) bool { return seed%3 == 1 }
 
 func (d *director) startWatcher() {
 	d.cluster.Admin.Must("capstan audit on --direct /" + homesDir)
-	mount := d.cluster.AddObserver("-o inotify,restart")
+	mount := d.cluster.AddObserver("-o inotify,restart,noatime")
 	homes, err := notified.NewCopy(path.Join(mount.Mountpoint(), homesDir))
 	d.must(err)
 	d.watcher = &watcher{mount, homes}

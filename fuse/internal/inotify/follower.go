@@ -7,6 +7,7 @@
 package inotify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +111,7 @@ func (f *Follower) Run(ctx context.Context) {
 	for {
 		select {
 		case s := <-searches:
-			f.addWatches(s, searched)
+			f.addWatches(ctx, s, searched)
 			if s.complete {
 				searched = s.began
 				f.review(s)
@@ -123,7 +124,7 @@ func (f *Follower) Run(ctx context.Context) {
 	}
 }
 
-func (f *Follower) addWatches(s search, since time.Time) {
+func (f *Follower) addWatches(ctx context.Context, s search, since time.Time) {
 	for handle := range s.handles {
 		ino := f.kernel.Inode(handle.Node)
 		switch w := f.watches[ino]; {
@@ -133,8 +134,24 @@ func (f *Follower) addWatches(s search, since time.Time) {
 			f.client.Watch(ino, f.queue)
 		case !slices.Contains(w.handles, handle):
 			w.handles = append(w.handles, handle)
+			if err := f.replayRecent(ctx, ino, handle, since); err != nil {
+				f.suspend(ino, w, err)
+			}
 		}
 	}
+}
+
+// replayRecent serves a new watch on a further node of a directory. The memory is that of the other nodes.
+func (f *Follower) replayRecent(ctx context.Context, ino wire.Ino, handle Handle, since time.Time) error {
+	survey, err := f.client.Survey(ctx, ino, maxNames)
+	if err != nil {
+		return fmt.Errorf("survey: %w", err)
+	}
+	defer f.kernel.Rest()
+	for _, c := range newMemory(nil).missed(ino, survey, wire.TimeOf(since.Add(-clockSlack))) {
+		err = cmp.Or(f.kernel.Replay(handle, c), err)
+	}
+	return err
 }
 
 // review follows a complete search. It drops the watches that have ended, and retries those that have failed.
