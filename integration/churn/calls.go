@@ -141,7 +141,7 @@ func (t *turn) refusals(s differ.Step, names []string) (errnos []unix.Errno) {
 	if t.destroyed && !frees {
 		errnos = append(errnos, unix.EIO)
 	}
-	if s.Op != "fsync" && s.Op != "close" && !frees && mayExceedQuota(tree, names, s.Off+s.Len) {
+	if s.Op != "fsync" && s.Op != "close" && !frees && mayExceedQuota(tree, names, s.Off+s.Len+t.home.formerStates.current()) {
 		errnos = append(errnos, unix.EDQUOT)
 	}
 	if hasTwoPaths(s) && tree.QuotaRoot(s.Path) != tree.QuotaRoot(s.Arg) {

@@ -95,6 +95,9 @@ func restore(t *turn) error {
 		t.restoringFromRoot.Lock()
 		defer t.restoringFromRoot.Unlock()
 	}
+	if t.uid != 0 && slices.ContainsFunc(quotas, func(project string) bool { return filetree.Within(dir, project) }) {
+		defer t.home.formerStates.add(bytesIn(live.Sub(dir)))
+	}
 	output, ok, err := t.capstan("snap restore %s", t.abs(s.dir, dir))
 	switch {
 	case err != nil:

@@ -2,6 +2,7 @@ package churn
 
 import (
 	"fmt"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -15,6 +16,22 @@ const (
 	// beyondLimits is a size that no user's limit allows. Those limits are far above ordinary use.
 	beyondLimits = 1 << 30
 )
+
+// charge is what a user's restores have saved within a project. Those snapshots are deleted at once, but
+// count against its quota until their space has returned.
+type charge struct {
+	bytes int64
+	until time.Time
+}
+
+func (c *charge) add(bytes int64) { *c = charge{c.current() + bytes, time.Now().Add(time.Minute)} }
+
+func (c *charge) current() int64 {
+	if time.Now().After(c.until) {
+		return 0
+	}
+	return c.bytes
+}
 
 // makeProject gives the home's owner a directory with a quota.
 func makeProject(t *turn) error {

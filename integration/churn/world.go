@@ -51,6 +51,8 @@ type home struct {
 	snapshots []snapshot
 	scheduled bool // has had its schedule
 	thin      bool // its files are in thinPool
+
+	formerStates charge
 }
 
 // snapshot is a home at one instant.
