@@ -68,7 +68,8 @@ func (w *world) add(n int, uncertain bool) {
 }
 
 func (w *world) answer(operations int) {
-	for w.log.Run(); operations > 0 && len(w.pending) > 0; operations-- {
+	w.log.Run()
+	for ; operations > 0 && len(w.pending) > 0; operations-- {
 		done := w.pending[0]
 		w.pending = w.pending[1:]
 		done()
