@@ -19,7 +19,7 @@ import (
 // many times its CPU time. The callers of the mount are searched more often, since adding a watch usually
 // takes a request.
 const (
-	allPause    = 200
+	allPause    = 350
 	callerPause = 50
 	minPause    = 250 * time.Millisecond
 	minAllPause = time.Second
