@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/ranks"
 	"github.com/capstan-fs/capstan/bench/internal/ranksim"
 	"github.com/capstan-fs/capstan/bench/internal/rig"
+	"github.com/capstan-fs/capstan/bench/internal/watching"
 )
 
 type command struct {
@@ -28,6 +29,7 @@ var commands = []command{
 	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
 	{"ranks", "slowed ranks with ideal pins, and with the balancer", ranks.Run},
+	{"changes", "watches and the audit log; needs inotifywait", watching.Run},
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},

@@ -5,8 +5,8 @@
 //	make fault-times ──┘                  └─▶ docs/reference/guarantees.md
 //	bench ranks ─────────▶ ranks.json ──────▶ docs/performance.md and its chart
 //
-// results.go and ranks.go list what is published, and pages.go the places where it appears.
-// Only this file and measure.go run programs or touch files.
+// results.go, ranks.go and features.go list what is published, and pages.go the places where it appears.
+// Only this file, measure.go and features.go run programs or touch files.
 package figures
 
 import (
@@ -30,7 +30,11 @@ func Run() {
 	dir := flag.String("out", "/var/tmp/capstan-figures", "`directory` for the clusters and the results")
 	tiny := flag.Bool("tiny", false, "try the command with tiny sizes, and write the pages under -out")
 	again := flag.Bool("again", false, "measure nothing, and write the pages from the last results")
-	only := flag.String("only", "", "one `part` of the figures: peers, ranks, jobs, reads or unspread")
+	var names []string
+	for _, p := range parts {
+		names = append(names, p.name)
+	}
+	only := flag.String("only", "", fmt.Sprint("one `part` of the figures: ", names))
 	rig.Parse()
 	out := rig.Get(filepath.Abs(*dir))
 	source := rig.Source()
@@ -40,7 +44,7 @@ func Run() {
 	}
 	chosen := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return *only != "" && p.name != *only })
 	if len(chosen) == 0 {
-		rig.Failf("-only: there is no part %q; there are peers, ranks, jobs, reads and unspread", *only)
+		rig.Failf("-only: there is no part %q; there are %v", *only, names)
 	}
 	for _, p := range chosen {
 		for _, s := range p.sections { // a lost marker should not cost a whole run

@@ -50,7 +50,7 @@ func begin(size sizes, wanted ...peer) (r results, installed []peer) {
 // measurePeers runs the comparison and then the faults, so that neither disturbs the other.
 func measurePeers(size sizes, out string) results {
 	r, installed := begin(size, peers...)
-	r.Peers = compare(installed, size, out)
+	r.Peers = compare(installed, size, out, onlyFlag(workloads))
 	r.Pauses = rig.Get(parsePauses(faultTimes(size.Trials)))
 	return r
 }
@@ -145,23 +145,29 @@ func (p peer) check() error {
 	if !p.isRival() {
 		return nil
 	}
-	_, err := rig.Try(rig.Source()+"/bench/peers/"+p.name+".sh", "check")
+	script, _, _ := strings.Cut(p.name, "-")
+	_, err := rig.Try(rig.Source()+"/bench/peers/"+script+".sh", "check")
 	return err
 }
 
+func onlyFlag(chosen []workload) string {
+	var names []string
+	for _, w := range chosen {
+		names = append(names, w.name)
+	}
+	return "-only=" + strings.Join(names, ",")
+}
+
 // compare runs bench compare as a child, because that command moves into a network namespace.
-func compare(installed []peer, size sizes, out string) (all []peerResults) {
+func compare(installed []peer, size sizes, out string, flags ...string) (all []peerResults) {
 	lineup := rig.Lineup{Out: out}
 	for _, p := range installed {
 		lineup.Names = append(lineup.Names, p.name)
 	}
-	var only []string
-	for _, w := range workloads {
-		only = append(only, w.name)
-	}
-	runAloud(rig.Self, "compare", "-out", out, "-peers", strings.Join(lineup.Names, " "), "-only", strings.Join(only, ","),
+	command := []string{rig.Self, "compare", "-out", out, "-peers", strings.Join(lineup.Names, " "),
 		fmt.Sprint("-rounds=", size.Rounds), fmt.Sprint("-n=", size.Files), fmt.Sprint("-big=", size.BigMiB),
-		fmt.Sprintf("-cap=%gs", size.LimitSeconds))
+		fmt.Sprintf("-cap=%gs", size.LimitSeconds)}
+	runAloud(append(command, flags...)...)
 	for i, p := range installed {
 		summaries := rig.Get(fsbench.Summarize(lineup.File(i, ".json")))
 		for name, s := range summaries {

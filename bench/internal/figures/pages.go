@@ -22,6 +22,10 @@ var parts = []part{
 	{name: "jobs", measure: measureJobs, sections: []section{{"docs/performance.md", "short jobs", shortRankTable}}},
 	{name: "reads", measure: measureReads, sections: []section{{"docs/performance.md", "read storms", readRankTable}}},
 	{name: "unspread", measure: measureUnspread, sections: []section{{"docs/performance.md", "unspread loads", unspreadRankTable}}},
+	featurePart("datasets", measureDatasets, datasetTable),
+	featurePart("encryption", measureEncryption, encryptionTable),
+	featurePart("compression", measureCompression, compressionTable),
+	featurePart("changes", measureChanges, func(r results) string { return r.Changes }),
 }
 
 // section is the generated text between the lines <!-- figures: NAME --> and <!-- end --> of a page.

@@ -16,6 +16,7 @@ type results struct {
 	Missing []string      // titles of the peers that are not installed
 	Pauses  map[string]pause
 	Ranks   []ranks.Result
+	Changes string // the table of bench changes
 }
 
 type machine struct {

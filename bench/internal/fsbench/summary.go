@@ -10,6 +10,7 @@ type Summary struct {
 	Rate      float64 // operations a second, or MB for sequential I/O
 	CPUMicros float64 // for each of them
 	P99Micros float64 // of one call
+	Space     float64 // that data takes on the servers, as a multiple of its size
 	Spread    float64 // the highest rate of a round, divided by the lowest
 	// Fault is "error" if a round failed, and "incoherent" if one mount missed the other's changes.
 	// The figures are then zero.
@@ -42,6 +43,7 @@ func (rs runs) summary() Summary {
 		Rate:      rs.median(rateMetric),
 		CPUMicros: rs.median(cpuMetric),
 		P99Micros: rs.median(p99Metric),
+		Space:     rs.median(spaceMetric),
 		Spread:    slices.MaxFunc(rs, byRate).Rate / slowest.Rate,
 	}
 }
