@@ -18,7 +18,7 @@ func auditCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "audit", Short: "Record and show who deletes, renames and changes permissions",
 		Long: "These commands need an admin key. Paths lie in a mount, unless --direct is given."}
 	cmd.AddCommand(
-		auditSwitchCmd("on DIR", "Record deletions, renames and changes of permissions below a directory", auditlog.On),
+		auditSwitchCmd("on DIR", "Record deletions, renames and permission changes in a tree", auditlog.On),
 		auditSwitchCmd("off DIR", "Stop recording; the records stay", auditlog.Off),
 		auditShowCmd())
 	return cmd
