@@ -52,7 +52,7 @@ var messageRoles = []struct {
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
 		PGLooked SpaceGrant SessionOpened SessionResumed SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
 		Evicted LockQueued LocksLeave Redirect Parted LockProbe LocksRecall AtimeNotice QuotaRecall UsageAsk RateGrant ProbePlan
-		LoanOffer LoanNotice`},
+		LoanOffer LoanNotice WatchNotice`},
 }
 
 func roleMaySend(t *testing.T, role wire.Role, daemon string, typ wire.Type) bool {
