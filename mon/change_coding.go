@@ -174,7 +174,7 @@ func (l *Leader) checkVersionsForCode() error {
 	case !l.state.finalized():
 		return refuse(EOPNOTSUPP, "erasure coding needs version 0.3.0: upgrade every monitor, then run `capstan mon finalize`")
 	case len(silent) > 0:
-		return refuse(EAGAIN, "the version of %s is not known yet; try again", strings.Join(silent, ", "))
+		return versionsUnknown(silent)
 	}
 	return nil
 }

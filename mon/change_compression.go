@@ -51,7 +51,7 @@ func (l *Leader) checkVersionsForCompression() error {
 	case !l.state.finalized():
 		return refuse(EOPNOTSUPP, "compression needs version 0.4.0: upgrade every monitor, then run `capstan mon finalize`")
 	case len(silent) > 0:
-		return refuse(EAGAIN, "the version of %s is not known yet; try again", strings.Join(silent, ", "))
+		return versionsUnknown(silent)
 	}
 	return nil
 }

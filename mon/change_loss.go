@@ -63,7 +63,7 @@ func (l *Leader) checkVersionsForLoss() error {
 	case len(older) > 0:
 		return refuse(EOPNOTSUPP, "upgrade %s first: before version 0.4.0, lost data reads as zeros", strings.Join(older, ", "))
 	case len(silent) > 0:
-		return refuse(EAGAIN, "the version of %s is not known yet; try again", strings.Join(silent, ", "))
+		return versionsUnknown(silent)
 	}
 	return nil
 }
@@ -80,4 +80,10 @@ func (l *Leader) osdsBelow(level wire.Level) (older, silent []string) {
 		}
 	}
 	return older, silent
+}
+
+// versionsUnknown refuses a command until the daemons have reported to this leader. The command line
+// recognizes the end of the text, and asks again.
+func versionsUnknown(daemons []string) error {
+	return refuse(EAGAIN, "the version of %s is not known yet; try again", strings.Join(daemons, ", "))
 }

@@ -48,7 +48,7 @@ func (l *Leader) allowSnapshots([]string) (Change, error) {
 	case !l.state.finalized():
 		return nil, refuse(EOPNOTSUPP, "snapshots need version 0.3.0: upgrade every monitor, then run `capstan mon finalize`")
 	case len(silent) > 0:
-		return nil, refuse(EAGAIN, "the version of %s is not known yet; try again", strings.Join(silent, ", "))
+		return nil, versionsUnknown(silent)
 	}
 	return &AllowSnapshots{OSDEpoch: l.state.OSD.Epoch, FSEpoch: l.state.FS.Epoch}, nil
 }

@@ -31,6 +31,29 @@ func (e *Env) MonCommand(ctx context.Context, words ...string) (json.RawMessage,
 
 // MonCommand is Env.MonCommand on an open connection.
 func MonCommand(ctx context.Context, m *monc.Client, words ...string) (json.RawMessage, error) {
+	return awaitVersions(ctx, func() (json.RawMessage, error) { return sendCommand(ctx, m, words) })
+}
+
+// awaitVersions repeats a command for up to 10 s while the leader lacks the versions of some daemons,
+// as it does just after its election. That refusal has changed nothing.
+func awaitVersions(ctx context.Context, send func() (json.RawMessage, error)) (json.RawMessage, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	for {
+		reply, err := send()
+		var refused *mon.Refused
+		if !errors.As(err, &refused) || !strings.HasSuffix(refused.Text, "is not known yet; try again") {
+			return reply, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}
+
+func sendCommand(ctx context.Context, m *monc.Client, words []string) (json.RawMessage, error) {
 	args, err := json.Marshal(words)
 	if err != nil {
 		return nil, err
