@@ -261,4 +261,4 @@ func Docs() string {
 const maxFileMiB = 4
 
 const needsKey = "this command needs a configuration with a key of the cluster. These work through a mount without one: " +
-	"du, find, undelete, snap versions, snap ls DIR, quota report, sync and lost"
+	"du, find, undelete, snap versions, snap ls DIR, quota report, sync, lost and watch"
