@@ -346,6 +346,9 @@ func TestLargeMappingKeepsFewBases(t *testing.T) {
 	pages := mapUntilEnd(t, f, size)
 	for at := 0; at < size; at += 4096 {
 		pages[at] = 1
+		if at == size/4 { // as the kernel may at any time; the write budget can then grow
+			must(t, unix.Msync(pages, unix.MS_SYNC))
+		}
 	}
 	var status struct {
 		Data struct {

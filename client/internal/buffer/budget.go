@@ -60,10 +60,18 @@ type Verdict struct {
 	Others   uint64          // space that concurrent writes are about to charge
 }
 
+// Configured is dirty_max or its stand-in, whatever the link needs.
+func (b *Budget) Configured() int64 {
+	if b.Max <= 0 {
+		return UnbufferedMax
+	}
+	return b.Max
+}
+
 // Limit is the memory that writes may take.
 func (b *Budget) Limit() int64 {
 	if b.Max <= 0 {
-		return UnbufferedMax
+		return b.Configured()
 	}
 	return max(b.Max, b.grown.Load())
 }

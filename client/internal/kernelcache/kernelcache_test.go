@@ -149,6 +149,27 @@ func mapped(w *ct.World, c *kernelcache.Cache, bits caps.Bits) (*inode.Inode, fu
 	}
 }
 
+// Bases are never in flight, so a link that needs a large write budget is no reason to keep more of them.
+func TestBasesDoNotGrowWithTheWriteBudget(t *testing.T) {
+	const mib, size = 1 << 20, 96 << 20
+	for bits, limit := range map[caps.Bits]int64{ct.Sole: 16 * mib, caps.Pin | caps.FileRd | caps.FileWr: 65 * mib} {
+		run(t, func(w *ct.World, c *kernelcache.Cache, _ *kernel) {
+			budget := &w.Files.Data.Budget
+			budget.Ceiling = 512 * mib
+			budget.Arrive(budget.Depart(0), 64*mib, int64(time.Second))
+			ct.Equal(w, "write budget", budget.Limit(), budget.Ceiling)
+
+			h := w.Open(sized(w, size, bits), syscall.O_RDWR)
+			for off := uint64(0); off < size; off += mib {
+				w.Go(h.Inode, func(o *op.Op) error { return ct.Err(c.ReadPages(o, h, extent.At(off, mib))) }).Ends(nil)
+			}
+			if bases := c.BaseBytes(); bases == 0 || bases > limit {
+				t.Errorf("under %v the bases take %d bytes, want at most %d", bits, bases, limit)
+			}
+		})
+	}
+}
+
 func TestWriteBackKeepsWhatAnotherHostWroteToThePage(t *testing.T) {
 	run(t, func(w *ct.World, c *kernelcache.Cache, _ *kernel) {
 		in, writeBack := mapped(w, c, caps.Pin|caps.FileRd|caps.FileWr)

@@ -200,7 +200,7 @@ func (c *Cache) noteHoles(o *op.Op, in *inode.Inode, data []byte, off uint64) {
 // evictBases makes room for n bytes of bases of a file. Under Fb they are a mere copy of the file, and
 // leave half of dirty_max to its write-back. Once some are gone, the others are worth little.
 func (c *Cache) evictBases(o *op.Op, of *inode.Mapping, n int) {
-	hard := max(c.files.Data.Budget.Limit(), minBaseBytes)
+	hard := max(c.files.Data.Budget.Configured(), minBaseBytes)
 	exceeds := func(limit int64) bool { return c.bases.Bytes()+int64(n) > limit }
 	soft := func() int64 {
 		if !mayLackBases(of) {
