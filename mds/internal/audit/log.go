@@ -2,8 +2,10 @@ package audit
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
@@ -50,6 +52,8 @@ type Log struct {
 	due     timer.Timer
 	failure error // of the last round
 	dropped uint64
+
+	smallest smallestOSD
 }
 
 // NewLog returns that of a rank.
@@ -78,16 +82,29 @@ func (l *Log) add(r auditlog.Record) record.Transaction {
 
 // maxBytes lets the logs of all ranks take 1 % of the smallest OSD.
 func (l *Log) maxBytes() uint64 {
-	limit := uint64(maxLogBytes)
 	if l.env.OSDMap == nil || l.env.FSMap == nil {
-		return limit
+		return maxLogBytes
 	}
-	for _, osd := range l.env.OSDMap.OSDs {
+	return min(maxLogBytes, l.smallest.of(l.env.OSDMap)/100/uint64(max(l.env.FSMap.MaxRanks, 1)))
+}
+
+// smallestOSD searches each map once, since a full cluster asks for every record.
+type smallestOSD struct {
+	searched *clustermap.OSDMap
+	bytes    uint64
+}
+
+func (s *smallestOSD) of(m *clustermap.OSDMap) uint64 {
+	if s.searched == m {
+		return s.bytes
+	}
+	*s = smallestOSD{searched: m, bytes: math.MaxUint64}
+	for _, osd := range m.OSDs {
 		if osd.In && osd.Total > 0 {
-			limit = min(limit, osd.Total/100/uint64(max(l.env.FSMap.MaxRanks, 1)))
+			s.bytes = min(s.bytes, osd.Total)
 		}
 	}
-	return limit
+	return s.bytes
 }
 
 // shape returns the size at which a chunk is complete, and how many may exist.
