@@ -14,6 +14,7 @@ func (r *Rank) initChanges() {
 	r.watches = watches.New(r.requests, r.guard.Inside)
 	r.caps.Watchers = r.watches
 	r.stats.LinkEdited = r.watches.LinkEdited
+	r.stats.RootEdited = r.watches.RootEdited
 
 	log := audit.NewLog(&r.env, &r.log, r.store, r.cfg.MetaPool)
 	r.audit = audit.NewRecorder(log, r.requests, &r.replicas.Ancestors)

@@ -143,6 +143,7 @@ type Sums struct {
 	XattrBytes uint64 `wire:"optional,3"`
 	Links      uint64 `wire:"optional,3"` // beyond the first of each file
 	Owners     string `wire:"optional,3"` // usage by owner, as it is stored
+	Edited     bool   `wire:"optional,5"` // the root's own attributes may have changed since the last Sums
 }
 
 // SumsTaken answers Sums.

@@ -145,6 +145,7 @@ func (m rejoin) Apply(q *request.Request) errno.Code {
 		m.rejoinFrag(ent, dn, in)
 		return errno.OK
 	}
+	m.Stats.Returning(dn, in.Dir().Outward())
 	m.makePrimary(ent, dn, in)
 	m.Rejoined(ent, in)
 	m.Stats.MarkDirty(in)

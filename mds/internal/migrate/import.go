@@ -189,6 +189,7 @@ func (m *Migrator) install(row *subtree.Row, into *cache.Dir, name string) {
 	default:
 		in.Rec.JournalWhole()
 	}
+	m.Stats.Returning(dn, header.Rstat)
 	m.makePrimary(ent, dn, in)
 	if in.IsDir() {
 		m.installDir(ent, in, header, row)

@@ -56,9 +56,6 @@ func (s *Server) CommitAttrs(q *request.Request) {
 		ent.AddHeader(in.Dir())
 	}
 	q.Commit(ent, in.Ino())
-	if in.IsDir() {
-		s.Stats.AnnounceEdit(in)
-	}
 }
 
 // ReplyAttrs replies once all ranks with fragments of q.In have its attributes.

@@ -48,6 +48,8 @@ func (s *Tracker) noteOwnChange(e *update.Entry, in *cache.Inode) {
 	delta := s.recount(in)
 	if e.Edited == in {
 		s.CountChange(in.Dir())
+		s.noteRootEdit(in.Ino())
+		s.hurryRootEdit(in.Ino())
 		delta.RCtime = in.Rec.Ctime
 	} else if delta == (record.Rstat{}) {
 		return

@@ -147,9 +147,6 @@ func (s *Tracker) visit(e *edit) {
 func (s *Tracker) countEdit(dn *cache.Dentry, file wire.Ino) {
 	if dn != nil && dn.Kind() == record.Remote && dn.Ino() == file {
 		s.LinkEdited(dn)
-		if dn.IsForeignDir() {
-			return // its own statistics count the change
-		}
 		s.MixedFormats = false
 		s.CountChange(dn.Dir())
 		e := s.d.Updates.BeginUnstamped()
@@ -165,14 +162,6 @@ func (s *Tracker) reportEdit(e *edit, to wire.Rank, redirects int) {
 	m := &wire.Charge{Seq: s.d.Env.NewID(), Ino: e.ino, Dir: e.links[0].Dir, Name: e.links[0].Name, Edited: true}
 	e.report = &report{to: to, file: m, redirects: redirects}
 	s.d.Peers.Send(to, s.d.Log.End(), m)
-}
-
-// AnnounceEdit tells the rank with the dentry of a subtree root that its attributes have changed. Only the
-// watchers there need that, so it is not repeated.
-func (s *Tracker) AnnounceEdit(dir *cache.Inode) {
-	if row := s.d.Subtrees.Get(dir.Ino()); row.Is(record.Imported) && row.Rank != s.d.Env.Rank && !s.MixedFormats {
-		s.d.Peers.Send(row.Rank, s.d.Log.End(), &wire.Charge{Ino: row.Ino, Dir: row.Parent, Name: row.Name, Edited: true})
-	}
 }
 
 func (s *Tracker) onEditAck(m *wire.Charged) {

@@ -47,10 +47,12 @@ func (s *Tracker) Recover() {
 	for _, l := range s.loads {
 		suspect[l.ino] = true
 		s.ReportAnew(l.ino)
+		s.noteRootEdit(l.ino)
 	}
 	for _, in := range s.d.Cache.Recovering() {
 		if hasHeader(in) {
 			s.ReportAnew(in.Ino())
+			s.noteRootEdit(in.Ino())
 		}
 		if in.IsStray() || !in.IsDir() || hasHeader(in) {
 			suspect[in.Ino()] = s.stale(in) || in.IsStub() && hasHeader(in) && in.Dir().FragOf() == nil

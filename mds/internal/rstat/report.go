@@ -38,6 +38,7 @@ func (s *Tracker) send(ino wire.Ino, r *report) {
 func (s *Tracker) Forget(ino wire.Ino) {
 	delete(s.reports, ino)
 	delete(s.unconfirmed, ino)
+	delete(s.editedRoots, ino)
 }
 
 // ReportAnew makes the next propagation of a subtree root send its sums even if they equal those that
@@ -56,6 +57,7 @@ func (s *Tracker) Rejoined(in *cache.Inode) {
 		s.Forget(in.Ino())
 	}
 	delete(s.unconfirmed, in.Ino())
+	delete(s.editedRoots, in.Ino())
 }
 
 // Redirect repeats a subtree's report to the rank that has taken over its dentry.
@@ -100,7 +102,7 @@ func (s *Tracker) Handle(from wire.Rank, msg wire.Message) bool {
 	case *wire.Sums:
 		s.onDirReport(from, m)
 	case *wire.SumsTaken:
-		if r := s.reports[m.Sums.Ino]; r != nil && r.to == from && r.dir != nil && *r.dir == m.Sums {
+		if r := s.reports[m.Sums.Ino]; r != nil && r.to == from && r.dir != nil && dirStat(r.dir) == dirStat(&m.Sums) {
 			s.acknowledged(m.Sums.Ino, dirStat(r.dir))
 		}
 	case *wire.Charge:
@@ -154,7 +156,8 @@ func (s *Tracker) reportDir(in *cache.Inode) {
 		s.d.Env.Errorf("%v is stored as %v, but no rank has its dentry", in, in.Primary())
 	case s.reports[row.Ino] == nil && !s.d.Subtrees.Apart(row):
 		m := &wire.Sums{Ino: row.Ino, Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime,
-			Change: h.RChange, XattrBytes: h.RXattrBytes, Links: h.RLinks, Owners: string(h.Owners)}
+			Change: h.RChange, XattrBytes: h.RXattrBytes, Links: h.RLinks, Owners: string(h.Owners),
+			Edited: s.takeRootEdit(in)}
 		delete(s.unconfirmed, row.Ino)
 		s.send(row.Ino, &report{to: row.Rank, dir: m})
 	}
@@ -189,6 +192,9 @@ func (s *Tracker) onDirReport(from wire.Rank, m *wire.Sums) {
 					s.replace(d, old, dn.Counted())
 					s.MarkDirty(d.Whole().Inode())
 					s.commit(dn)
+				}
+				if m.Edited {
+					s.RootEdited(dn)
 				}
 				s.d.Peers.Send(from, s.d.Log.End(), &wire.SumsTaken{Sums: *m})
 			}
@@ -268,7 +274,8 @@ func (s *Tracker) linked(ino wire.Ino) *cache.Inode {
 }
 
 func (s *Tracker) acknowledged(ino wire.Ino, counted record.Rstat) {
-	s.Forget(ino)
+	delete(s.reports, ino)
+	delete(s.unconfirmed, ino)
 	in := s.linked(ino)
 	if in == nil {
 		s.load(ino)
@@ -278,6 +285,7 @@ func (s *Tracker) acknowledged(ino wire.Ino, counted record.Rstat) {
 	s.commit(in.Primary())
 	in.RstatDirty = in.RstatDirty && !in.IsDir()
 	s.MarkIfStale(in)
+	s.hurryRootEdit(ino)
 }
 
 func (s *Tracker) commit(dn *cache.Dentry) {

@@ -45,6 +45,8 @@ type Tracker struct {
 	Probing func() bool
 	// LinkEdited is called with a link of a file that has changed.
 	LinkEdited func(*cache.Dentry)
+	// RootEdited is called with the dentry of a subtree root whose attributes may have changed.
+	RootEdited func(*cache.Dentry)
 	// MixedFormats keeps RChange, RXattrBytes and RLinks at zero, so that ranks of older versions
 	// can read all records.
 	MixedFormats bool
@@ -68,6 +70,7 @@ type Tracker struct {
 	reports map[wire.Ino]*report
 	// unconfirmed are subtree roots whose dentry may count other sums than their inode records.
 	unconfirmed map[wire.Ino]bool
+	editedRoots map[wire.Ino]bool // see roots.go
 
 	edits   edits
 	tasks   []*Task // Run removes those that have ended
@@ -79,10 +82,11 @@ type Tracker struct {
 // New returns a Tracker that owns the deltas under locks. Without a reader they wait for lagNs.
 func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64) *Tracker {
 	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{},
-		unconfirmed: map[wire.Ino]bool{}, queries: map[query]bool{}}
+		unconfirmed: map[wire.Ino]bool{}, editedRoots: map[wire.Ino]bool{}, queries: map[query]bool{}}
 	s.InSnapshots = func(*cache.Inode) bool { return false }
 	s.Propagating = func(*cache.Inode) {}
 	s.LinkEdited = func(*cache.Dentry) {}
+	s.RootEdited = func(*cache.Dentry) {}
 	s.Probing = func() bool { return false }
 	s.edits.byIno = map[wire.Ino]*edit{}
 	s.Hooks.Gather, locks.Deltas = locks.Read, s

@@ -53,6 +53,14 @@ func kindOfEdit(m *wire.Request) wire.ChangeKinds {
 	return wire.ChangeAttrs
 }
 
+// unknownEdit has all that an edit at another rank may have done to an inode of this type.
+func unknownEdit(fileType uint32) wire.ChangeKinds {
+	if fileType == record.ModeReg {
+		return wire.ChangeWritten | wire.ChangeAttrs | wire.ChangeClosed
+	}
+	return wire.ChangeAttrs
+}
+
 func (s *Service) moved(row record.Subtree) {
 	if _, isFrag := cache.FragNumber(row.Name); isFrag {
 		s.endAll(s.topics[row.Parent])
@@ -60,6 +68,10 @@ func (s *Service) moved(row record.Subtree) {
 	if row.State == record.Exported {
 		s.endAll(s.topics[row.Ino])
 		s.exported = true
+	}
+	// An imported file may have an edit that has not reached its links. LinkEdited would take it for reported.
+	if in := s.p.Cache.Inode(row.Ino); row.State == record.NoSubtree && in != nil && !in.IsStub() && in.Rec.Edited() {
+		s.edited(unknownEdit(in.Rec.Mode&record.ModeType), in, 0)
 	}
 }
 
@@ -76,10 +88,18 @@ func (s *Service) LinkEdited(dn *cache.Dentry) {
 	if in := s.p.Cache.Inode(dn.Ino()); in != nil && !in.IsStub() && in.Rec.Nlink <= maxLinks {
 		return // it has been reported
 	}
-	c := s.newChange(wire.ChangeWritten|wire.ChangeAttrs|wire.ChangeClosed, nil, 0)
-	if dn.Type() != record.ModeReg {
-		c.Kinds = wire.ChangeAttrs
+	s.editedElsewhere(dn)
+}
+
+// RootEdited says the same of a subdirectory that another rank serves.
+func (s *Service) RootEdited(dn *cache.Dentry) {
+	if !dn.IsFrag() {
+		s.editedElsewhere(dn)
 	}
+}
+
+func (s *Service) editedElsewhere(dn *cache.Dentry) {
+	c := s.newChange(unknownEdit(dn.Type()), nil, 0)
 	c.Name = dn.Name()
 	c.Ino, c.Type = dn.Ino(), dn.Type()
 	s.add(s.topicOf(dn.Parent()), c)
