@@ -363,3 +363,27 @@ func TestInotifyCatchesUpAfterGaps(t *testing.T) {
 		sh(t, a, "test $(cat top/d/f* | wc -l) = 200")
 	}
 }
+
+// A remount with ro makes every replay fail.
+func TestHealthReportsWatchesThatMissChanges(t *testing.T) {
+	c := harness.Up(t, oneOSD)
+	a, b := c.Mount(), c.Mount("-o", "inotify")
+	awaitWarning := func(want bool) {
+		testkit.Await(t, fmt.Sprint("WATCH_SUSPENDED to be ", want), func() error {
+			out, err := c.Run("health")
+			if !strings.Contains(out, "POOL_SIZE_ONE") || strings.Contains(out, "WATCH_SUSPENDED") != want {
+				return errors.Join(errors.New(out), err)
+			}
+			return nil
+		})
+	}
+	h := inotifyOn(t, b)
+	h.settle(a)
+	testkit.Await(t, "a remount", func() error { return unix.Mount("", b, "", unix.MS_REMOUNT|unix.MS_RDONLY, "") })
+	sh(t, a, "mkdir missed")
+	awaitWarning(true)
+
+	must(t, unix.Mount("", b, "", unix.MS_REMOUNT, ""))
+	h.await("create missed/")
+	awaitWarning(false)
+}

@@ -126,6 +126,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.daemon }} evicted a client, which may have lost buffered data."
+      - alert: CapstanWatchesSuspended
+        expr: capstan_mount_inotify_watches{state="refused"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Inotify watches on {{ $labels.daemon }} miss the changes of other hosts; its log has the cause."
       - alert: CapstanS3Errors
         expr: increase(capstan_s3_requests_total{code="InternalError"}[15m]) > 0
         labels: {severity: warning}

@@ -76,6 +76,7 @@ type watch struct {
 	handles []Handle  // a directory may have several node ids
 	since   time.Time // it did not exist before
 	retryAt time.Time // zero while it is subscribed
+	retried bool
 	warned  bool
 	removed bool
 }
@@ -174,6 +175,7 @@ func (f *Follower) review(s search) {
 			refused++
 			if s.began.After(w.retryAt) {
 				w.retryAt = time.Time{}
+				w.retried = true
 				f.client.Watch(ino, f.queue)
 			}
 		}
@@ -261,7 +263,8 @@ func (f *Follower) suspend(ino wire.Ino, w *watch, cause error) {
 	if w.retryAt.IsZero() {
 		w.retryAt = time.Now().Add(retryPause)
 	}
-	if w.warned {
+	// ESTALE usually means that the inode's removal is about to be reported.
+	if w.warned || errors.Is(cause, syscall.ESTALE) && !w.retried {
 		return
 	}
 	w.warned = true

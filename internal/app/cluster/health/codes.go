@@ -78,6 +78,7 @@ var codes = []codeInfo{
 	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted). `BLOCKED` replaces it for the daemons and mounts in its chains.", "`capstan daemon NAME slow` shows the slow stage"},
 	{"WAITING", sevWarn, "A request has waited at a rank for over 5 s, and not for a file lock.", "`capstan why` shows the cause"},
 	{"CLOCK_SKEW", sevWarn, "The clock of a daemon or mount differs from the monitors' by over 2 s. Files get wrong times, which misleads `make`, backups and `purge`.", "synchronize the host's clock, for example with chrony"},
+	{"WATCH_SUSPENDED", sevWarn, "A mount on this host has the option `inotify`, but some watches miss the changes of other hosts. It retries them every 10 s, and then reports what they have missed.", "the mount's log names each path and the cause; watch fewer directories, or undo a remount with `ro`"},
 	{"CLIENT_SILENT", sevWarn, "A client's session is stale or being evicted.", "find it with `capstan sessions`, then resume or stop it"},
 	{"CLIENT_BLOCKED", sevWarn, "Others wait for a client that gets no answer from an OSD. It is evicted after 30 more revoke deadlines.", "check the network between the two, or stop that OSD"},
 	{"UPGRADE_PENDING", sevWarn, "All daemons are upgraded, and the upgrade is not finalized.", "`capstan mon finalize`, once you are sure that you will not go back"},

@@ -115,7 +115,11 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Inf
 		})
 	})
 	for _, m := range mounts {
-		wg.Go(func() { slow(m.Point, localmount.ControlSocket(m.Dev)) })
+		wg.Go(func() {
+			if slow(m.Point, localmount.ControlSocket(m.Dev)) {
+				mountHealth(ctx, m, add)
+			}
+		})
 	}
 	stalls := why.FindStalls(ctx, c, mounts)
 	wg.Wait()
@@ -149,6 +153,16 @@ func recentSlowOps(ops []watch.Slow, started, now time.Time) (n int, newest watc
 		}
 	}
 	return n, newest
+}
+
+// mountHealth finds nothing at a mount before version 0.5.0, which refuses the command.
+func mountHealth(ctx context.Context, m localmount.Info, add func(Warning)) {
+	var watches localmount.Watches
+	err := localmount.Ask(ctx, localmount.ControlSocket(m.Dev), "watches", &watches)
+	if err == nil && watches.Suspended > 0 {
+		add(warn("WATCH_SUSPENDED", m.Point, "", "inotify watches that miss the changes of other hosts: %d of %d",
+			watches.Suspended, watches.Suspended+watches.Followed))
+	}
 }
 
 func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(Warning)) {

@@ -132,3 +132,9 @@ func Ask(ctx context.Context, path, cmd string, into any) error {
 	}
 	return json.Unmarshal(v, into)
 }
+
+// Watches answers the control command "watches". It counts the inodes with an inotify watch.
+type Watches struct {
+	Followed  int64 `json:"followed"`
+	Suspended int64 `json:"suspended"` // these miss the changes of other hosts
+}

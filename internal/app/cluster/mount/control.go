@@ -55,6 +55,10 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 		m.server.BeforeUnmount()
 		return struct{}{}, nil
 	})
+	reg.Register("watches", func(json.RawMessage) (any, error) {
+		stats := m.server.InotifyStats()
+		return localmount.Watches{Followed: stats.Followed, Suspended: stats.Refused}, nil
+	})
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
 	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
