@@ -27,6 +27,7 @@ func TestKubernetes(t *testing.T) {
 		{"space returns", deleteClaim},
 		{"a database from a snapshot and from a clone", restoreDatabase},
 		{"an adopted directory", adoptDirectory},
+		{"inotify across nodes", watchOtherNodes},
 		{"pool, layout and changed limits", chooseAndChange},
 		{"backup from a snapshot", backUpAndRestore},
 		{"an abandoned clone", abandonClone},

@@ -2,6 +2,7 @@
 //
 //	workload              wait for SIGTERM
 //	workload hold DIR     hold locks and write a log with fsync; report on port 8080
+//	workload watch DIR    print the inotify events of DIR
 //	workload check DIR N  verify that the locks are held and the log has N records
 //	workload stat PATH N  print the time of one stat, out of N
 package main
@@ -19,6 +20,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/fsnotify/fsnotify"
 )
 
 func must(err error) {
@@ -37,7 +40,7 @@ func main() {
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM)
 	if len(os.Args) == 3 {
-		go hold(os.Args[2])
+		go map[string]func(string){"hold": hold, "watch": watch}[os.Args[1]](os.Args[2])
 	}
 	<-stop
 }
@@ -117,4 +120,19 @@ func stat(path string, calls int) {
 		best = min(best, time.Since(began))
 	}
 	fmt.Println(best / time.Duration(batch))
+}
+
+func watch(dir string) {
+	watcher, err := fsnotify.NewWatcher()
+	must(err)
+	must(watcher.Add(dir))
+	fmt.Println("watching")
+	for {
+		select {
+		case event := <-watcher.Events:
+			fmt.Println(event.Op, event.Name)
+		case err := <-watcher.Errors:
+			must(err)
+		}
+	}
 }
