@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
@@ -361,4 +362,39 @@ func TestLostShardsStayListedInASnapshot(t *testing.T) {
 	}
 	c.Must("damage", "accept", "--all")
 	says(t, c, []string{"no damage is known"}, "damage", "ls")
+}
+
+// Each file ends in another data shard, so at least one of them needs an OSD that is out.
+func TestShorteningAFileKeepsBytesWhoseShardsReturn(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "3", "--pool-size", "3", "--pool-min-size", "1", "--pg-num-data", "1", "--pg-num-meta", "2"))
+	c.Must("pool", "set", "data", "ec", "2+1")
+	data, m := noise(1, 4<<20), c.Mount()
+	want := map[string][]byte{"/early": data[:1<<20+564], "/late": data[:3<<20+564]}
+	for name := range want {
+		must(t, writeSynced(m+name, data))
+	}
+	c.Unmount(m)
+	awaitCoding(t, c, "encoded", encodedAtLeast(2*(4<<20-4096)))
+	c.AwaitClean()
+	for _, name := range []string{"osd.0", "osd.1"} {
+		c.Kill(name)
+		c.Must("osd", "out", name)
+	}
+	awaitCoding(t, c, "two holders are out", func(s mon.PoolCoding) bool { return s.Lost == 2 })
+
+	m = c.Mount()
+	for name, kept := range want {
+		must(t, os.Truncate(m+name, int64(len(kept))))
+		if _, err := os.ReadFile(m + name); !errors.Is(err, syscall.EIO) { // it waits for the OSD's truncation
+			must(t, err)
+		}
+	}
+	c.Start()
+	for name, kept := range want {
+		testkit.Await(t, name+" to be readable", func() error {
+			_, err := os.ReadFile(m + name)
+			return err
+		})
+		wantContents(t, m+name, kept)
+	}
 }

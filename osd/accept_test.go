@@ -2,6 +2,7 @@ package osd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,6 +36,38 @@ func TestAnAcceptedObjectIsNoLongerLost(t *testing.T) {
 				t.Errorf("errno %d, and %d objects are lost", r.Msg.Errno, lost)
 			}
 			w.wantContent("o", data)
+		})
+	}
+}
+
+// Nothing reads the object after the truncation, so only a mark can keep it on the list.
+func TestATruncationIntoALostShardStaysListed(t *testing.T) {
+	const keptBytes = 564
+	for _, appended := range []string{"", "a later block"} {
+		t.Run(appended, func(t *testing.T) {
+			w, data := newCompressingTrio(t, 2), textBytes(mib)
+			w.changeMap(func(_ *clustermap.OSDMap, c *clustermap.Coding) { c.Compression = clustermap.CompressionOff })
+			w.writeAndRest("o", 0, data)
+			for _, s := range w.blockMap("o").Shards[1:] {
+				w.stores[s.Holder.ID].DamageAt(shards.PG(1), shards.Name(wire.ShardRef{Object: "o", ID: s.ID}), 0, mib)
+			}
+			if r := w.op("o", wire.ObjOp{Kind: wire.ObjTruncate, Off: mib/2 + keptBytes}); r.Msg.Errno != 0 {
+				t.Fatalf("the truncation has errno %d", r.Msg.Errno)
+			}
+			clear(data[mib/2:])
+			want := data[:mib/2+keptBytes]
+			if appended != "" {
+				w.write("o", mib, appended)
+				want = slices.Concat(data, []byte(appended))
+			}
+			listed, err := wire.Extents(slices.Concat(w.op("o", wire.ObjOp{Kind: wire.ObjUnreadable}).Data...))
+			if err != nil || !slices.Equal(listed, []wire.Extent{{Off: mib / 2, Len: keptBytes}}) {
+				t.Errorf("the unreadable bytes are %v: %v", listed, err)
+			}
+			if r := w.op("o", wire.ObjOp{Kind: wire.ObjAcceptLoss}); r.Msg.Errno != 0 {
+				t.Errorf("accepting has errno %d", r.Msg.Errno)
+			}
+			w.wantContent("o", want)
 		})
 	}
 }

@@ -2,6 +2,7 @@ package osd
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"slices"
 
@@ -193,10 +194,34 @@ func (u *unreadable) rescue(s layers.Store, name string) (changes []layers.Chang
 	return changes, nil
 }
 
+// probeMarks fails if a mark borders on bad bytes that no repair has met yet. Punching only the mark
+// would leave their block bad. The failure starts the repair, after which the block is good or unfound.
+func (u *unreadable) probeMarks(s layers.Store, name string) error {
+	if slices.Contains(u.unfound, name) {
+		return nil
+	}
+	var probe [1]byte
+	st, _ := u.objects.Stat(name)
+	for _, unmarked := range lostdata.Holes(u.objects.Lost(name).Within(0, st.Size), st.Size) {
+		for _, at := range []uint64{unmarked.Off, unmarked.Off + unmarked.Len - 1} {
+			if u.objects.ReadAt(name, at, probe[:]) == nil { // unlike s, it asks for no shards
+				continue
+			}
+			if err := s.Read(name, at, probe[:]); err != nil && !errors.Is(err, layers.ErrLost) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // accept plans ObjAcceptLoss, in a job outside the core.
 func (u *unreadable) accept(s layers.Store) (changes []layers.Change, _ error) {
 	u.readBadBlocks()
 	for _, name := range u.names {
+		if err := u.probeMarks(s, name); err != nil {
+			return nil, err
+		}
 		rescued, err := u.rescue(s, name)
 		if err != nil {
 			return nil, err

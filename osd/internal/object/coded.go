@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -243,21 +244,24 @@ func (v *View) Adapt(changes []layers.Change) []layers.Change {
 	return adapted
 }
 
-// adapt is Adapt for one change. If a truncation ends in a block without shards, what is left of that
-// block becomes a damaged local one.
+// adapt is Adapt for one change. If a truncation ends in a block whose shards are gone for good, what is
+// left of that block is marked as lost. If they may return, it fails like any other change.
 func (v *View) adapt(c layers.Change, old *blockmap.Map) ([]wire.ObjOp, *blockmap.Map) {
-	var damaged []wire.ObjOp
+	var gone lostdata.Ranges
 	muts, next := old.Apply(c.Muts, func(off, end uint64) []byte {
 		earlier := v.Err
 		data, err := v.Objects.rules.blockRest(v, c.Name, old, off, end) // the error is in v.Err too
-		if err != nil && OnlyShortens(c.Muts) {
+		if err != nil && !errors.Is(err, ErrShardsOut) && OnlyShortens(c.Muts) {
 			v.Err = earlier
-			damaged = append(damaged, wire.ObjOp{Kind: wire.ObjDamage, Off: off, Len: c.Muts[0].Off - off})
+			gone = gone.Union(lostdata.Between(off, end))
 			return make([]byte, end-off)
 		}
 		return slices.Clone(data)
 	})
-	return slices.Concat(muts, damaged), next
+	if len(gone) == 0 {
+		return muts, next
+	}
+	return slices.Concat(muts, v.Objects.markGone(c, gone)), next
 }
 
 // ReadAt fills dst with bytes that an object has, for a job outside the core.

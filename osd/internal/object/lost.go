@@ -3,6 +3,7 @@ package object
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -66,6 +67,22 @@ func (x *exec) storeLost(before lostdata.Ranges) {
 	default:
 		x.Muts = append(x.Muts, x.lost.Step())
 	}
+}
+
+// markGone returns the steps that follow a truncation which keeps bytes without shards. The mark keeps
+// them on the list of damage. They also get bad checksums, since an OSD of 0.3.0 ignores marks.
+func (c *Collection) markGone(truncation layers.Change, gone lostdata.Ranges) (steps []wire.ObjOp) {
+	lost := c.Lost(truncation.Name)
+	for _, step := range truncation.Muts {
+		gone, lost = gone.After(&step), lost.After(&step)
+		if step.Kind == wire.ObjSetXattr && step.Key == lostdata.Xattr {
+			lost = lostdata.Decode(step.Data)
+		}
+	}
+	for _, e := range gone {
+		steps = append(steps, wire.ObjOp{Kind: wire.ObjDamage, Off: e.Off, Len: e.Len})
+	}
+	return append(steps, lost.Union(gone).Step())
 }
 
 // BadBlocks reads an object and returns the bytes with wrong checksums. It is for jobs outside the core.
