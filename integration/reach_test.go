@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // timedStep runs commands that would hang if the mount did not find another way, and logs their time.
@@ -70,10 +71,17 @@ func TestAMountNeedsOnlyOneFollowerMonitor(t *testing.T) {
 // killFlows silently drops both directions of a client's present TCP streams, like a firewall that has
 // lost its state. New streams pass.
 func killFlows(t *testing.T, c *site.Cluster, client *site.Client) {
-	ports := strings.Fields(client.Must(`ss -Htn state established | awk '{sub(/.*:/, "", $3); print $3}' | sort -u`))
-	if len(ports) < 5 {
-		t.Fatalf("the mount uses the ports %v, want streams to a monitor, a rank and three OSDs", ports)
-	}
+	var ports []string
+	// The mount replaces a dead stream in the background, or when it next needs that peer.
+	testkit.Await(t, "streams to a monitor, a rank and three OSDs", func() error {
+		ports = strings.Fields(client.Must(`stat -f mnt >/dev/null; ss -Htn state established | awk '{sub(/.*:/, "", $3); print $3}'`))
+		if len(ports) < 5 {
+			return fmt.Errorf("the mount uses the ports %v", ports)
+		}
+		return nil
+	})
+	slices.Sort(ports)
+	ports = slices.Compact(ports) // streams to different peers can share a port
 	set := "{ " + strings.Join(ports, ", ") + " }"
 	dropPackets(client.Node, "tcp dport "+set)
 	for _, s := range c.Servers {
