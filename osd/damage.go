@@ -80,6 +80,22 @@ func (p *pg) damageOf(name string) wire.Damage {
 	}
 }
 
+// mayReturn reports whether an OSD that is away may have data that an object lacks.
+func (p *pg) mayReturn(name string) bool { return p.coder.MayReturn(name) || p.repairs.MayReturn(name) }
+
+// losesAwaited reports whether an operation must fail, because its steps for an object would outdate
+// what may be the last good copy of some bytes.
+func (p *pg) losesAwaited(q *op, name string, steps []wire.ObjOp) bool {
+	return p.repairs.WouldLose(name, steps) && !q.mayLoseAwaited()
+}
+
+// mayLoseAwaited is true for an administrator's repairs, and for the writes of a rank, which would
+// stop if it could not append to its journal.
+func (q *op) mayLoseAwaited() bool {
+	writes := func(step wire.ObjOp) bool { return step.Kind == wire.ObjWrite || step.Kind == wire.ObjAppend }
+	return q.inst.Kind == wire.KindTool || q.inst.Kind == wire.KindMDS && slices.ContainsFunc(q.msg.Ops, writes)
+}
+
 // unreadable is the damage of an object and its layers, by their names.
 type unreadable struct {
 	objects *object.Collection
@@ -131,7 +147,7 @@ func (p *pg) readUnreadable(q *op) bool {
 	m := q.msg
 	h, headErr := p.objects.Head(m.Object)
 	u := p.findUnreadable(m.Object, h)
-	undecided := m.Ops[0].Excl && slices.ContainsFunc(u.names, p.coder.MayReturn)
+	undecided := m.Ops[0].Excl && slices.ContainsFunc(u.names, p.mayReturn)
 	w := p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) {
 		outdated := false
 		v, err := layers.At(s, m.Object, h, cmp.Or(m.Snap, math.MaxUint64))

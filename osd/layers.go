@@ -77,6 +77,8 @@ func (p *pg) withLayers(q *op, first object.Access, work func(*layerWork, layers
 		start(object.Outside)
 	case p.repairs.Repair(string(bad)):
 		q.why = whyHeal
+	case q.muts && p.repairs.MayReturn(string(bad)) && !q.mayLoseAwaited():
+		return &layerWork{errno: object.EIO}
 	default:
 		start(object.Salvage)
 	}
@@ -149,6 +151,11 @@ func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
 			q.why = whyDisk
 			return nil, false
 		}
+	}
+	loses := func(c layers.Change) bool { return p.losesAwaited(q, c.Name, c.Muts) }
+	if p.losesAwaited(q, q.msg.Object, w.muts) || slices.ContainsFunc(w.changes, loses) {
+		x.Errno, x.Muts = object.EIO, nil
+		return nil, true
 	}
 	x.Errno, x.Muts = w.errno, w.muts
 	if growth > 0 && !p.mayPreserve(q.msg, growth+object.Growth(w.muts)) {

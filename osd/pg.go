@@ -87,7 +87,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.lostCount = lostcount.New(objects, p.disk)
 	p.members = membership.New(e, set, log, p.leases, o.progress)
 	p.sender = replication.NewPrimary(e, set, log)
-	p.peering = reconcile.NewPrimary(e, set, log, objects)
+	p.peering = reconcile.NewPrimary(e, set, log, objects, p.repairs.Unfound)
 	p.source = recovery.NewSource(e, recovery.SourceDeps{Set: set, Log: log, Objects: objects, Disk: p.disk,
 		Repair:    p.repairs.Repair,
 		Restarted: p.sender.Restarted})

@@ -62,7 +62,7 @@ func (p *pg) execWrite(q *op) (x object.Result, view *object.View, ready bool) {
 // operation must wait for a repair instead.
 func (p *pg) admitDamage(q *op, x *object.Result, view *object.View) bool {
 	switch name := q.msg.Object; {
-	case lacksShards(view):
+	case lacksShards(view), x.Errno == 0 && p.losesAwaited(q, name, x.Muts):
 		x.Errno, x.Muts = object.EIO, nil
 	case !p.meetsDamage(name, x, p.nextVersion()):
 	case p.busy(name): // no replica is sure to have the newest state
@@ -168,6 +168,7 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 		c := e.Change()
 		t.Objs = []object.Change{c}
 		o.space.Spend(object.Growth(c.Muts))
+		p.repairs.Changed(name)
 		if c.Replace || c.Remove {
 			p.repairs.Replaced(name)
 		}

@@ -42,6 +42,7 @@ type Primary struct {
 	set     *acting.Set
 	log     *pglog.Log
 	objects Copier
+	unfound func(name string) bool
 	peers   []peerState
 }
 
@@ -50,9 +51,9 @@ type peerState struct {
 	unfixableAt int64 // since when it has needed an object that is damaged here too
 }
 
-// NewPrimary returns the primary's side of a PG.
-func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log, objects Copier) *Primary {
-	return &Primary{env: e, set: set, log: log, objects: objects,
+// NewPrimary returns the primary's side of a PG. Unfound reports whether an object's repair has failed.
+func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log, objects Copier, unfound func(name string) bool) *Primary {
+	return &Primary{env: e, set: set, log: log, objects: objects, unfound: unfound,
 		sameLog: func(last wire.Version) bool { return last == log.Last() },
 		counts:  func(q *acting.Peer) bool { return !q.Learner || q == set.Pending }}
 }
@@ -204,7 +205,7 @@ func (p *Primary) sendFix(q *acting.Peer, m *wire.ReconState, copies []object.Lo
 		}
 		copied[e.Object] = true
 		i := slices.IndexFunc(copies, func(c object.Loaded) bool { return c.Name == e.Object })
-		if i < 0 || !copies[i].Sound() {
+		if i < 0 || !p.isBestCopy(&copies[i]) {
 			p.unfixable(q, e.Object)
 			return
 		}
@@ -218,6 +219,12 @@ func (p *Primary) sendFix(q *acting.Peer, m *wire.ReconState, copies []object.Lo
 		fix.addEntry(e, withMuts)
 	}
 	p.send(q, &fix) // repl_grace keeps running, so a replica that cannot be fixed is dropped
+}
+
+// isBestCopy reports whether no replica has more of an object. A repair that has failed has still
+// collected every good block.
+func (p *Primary) isBestCopy(c *object.Loaded) bool {
+	return c.Sound() || c.Err == nil && p.unfound(c.Name)
 }
 
 // unfixable drops a member that needs an object that is damaged here too. The entry then commits,

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -31,6 +32,7 @@ const (
 // Objects reads the local copies.
 type Objects interface {
 	Stat(name string) (object.Stat, bool)
+	Lost(name string) lostdata.Ranges
 	LoadOne(class sched.Class, w object.Want, then func(*object.Loaded))
 	FindDamage(name string, then func(wire.Pieces))
 	Patch(c *wire.ObjCopy) (object.Change, bool)
@@ -61,6 +63,7 @@ type Repairer struct {
 	postponed map[string]bool  // nobody had its uncommitted version; members may still receive it
 	undecided map[string]bool  // the last scrub found no majority
 	repaired  uint64
+	awaited   map[string]lostdata.Ranges // by unfound object
 
 	reported map[string]int64 // on a member: when it last sent ObjBad
 }
@@ -74,12 +77,15 @@ type attempt struct {
 	scans    int         // reads of the local copy that are in progress
 	// uncommitted says that the object's version was so at the start.
 	uncommitted bool
+	// incomplete says that a failure does not prove that no good copy exists.
+	incomplete bool
 }
 
 // New returns the repairer of a PG.
 func New(e *env.Env, d Deps) *Repairer {
 	r := &Repairer{Deps: d, env: e, repairs: map[string]*attempt{}, unfound: map[string]int64{},
-		postponed: map[string]bool{}, undecided: map[string]bool{}, reported: map[string]int64{}}
+		postponed: map[string]bool{}, undecided: map[string]bool{}, reported: map[string]int64{},
+		awaited: map[string]lostdata.Ranges{}}
 	r.mendOutdated, r.copyFits = r.mayBeWrittenSince, isGoodCopy
 	return r
 }
@@ -96,6 +102,7 @@ func (r *Repairer) NewInterval() {
 	}
 	if r.Set.Primary != r.env.ID {
 		clear(r.unfound)
+		clear(r.awaited)
 		clear(r.undecided)
 	}
 	clear(r.repairs)
@@ -116,9 +123,14 @@ func (r *Repairer) Repair(name string) bool {
 	delete(r.postponed, name)
 	a := r.repairs[name]
 	if a != nil {
-		return a.scans > 0 || e.Now-a.askedAt < 4*e.ResendNs || r.ask(name, a)
+		if a.scans > 0 || e.Now-a.askedAt < 4*e.ResendNs {
+			return true
+		}
+		// Peers always answer. Other OSDs do so only if they have the PG.
+		a.incomplete = a.incomplete || !a.askedAll
+		return r.ask(name, a)
 	}
-	a = &attempt{uncommitted: r.Busy(name)}
+	a = &attempt{uncommitted: r.Busy(name), incomplete: r.someOSDIsDown()}
 	r.repairs[name] = a
 	e.Stats.Damaged++
 	r.scan(name, a, func(lacks wire.Pieces) {
@@ -179,6 +191,9 @@ func (r *Repairer) RepairFound(name string) {
 
 // GiveUp marks an object as unfound.
 func (r *Repairer) GiveUp(name string) {
+	if a := r.repairs[name]; a != nil {
+		r.updateAwaited(name, a)
+	}
 	delete(r.repairs, name)
 	r.unfound[name] = r.env.Now
 }
@@ -188,6 +203,7 @@ func (r *Repairer) GiveUp(name string) {
 func (r *Repairer) Replaced(name string) {
 	delete(r.repairs, name)
 	delete(r.unfound, name)
+	delete(r.awaited, name)
 	delete(r.postponed, name)
 	delete(r.undecided, name)
 }
