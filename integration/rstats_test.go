@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -97,7 +98,7 @@ func TestSumsOverRanksAreExact(t *testing.T) {
 		t.Helper()
 		for i, d := range dirs[:2] {
 			p := filepath.Join(b, d)
-			got := []string{vxattr(t, p, "rbytes"), vxattr(t, p, "rfiles"), vxattr(t, p, "rsubdirs")}
+			got := []string{promptSum(t, p, "rbytes"), promptSum(t, p, "rfiles"), promptSum(t, p, "rsubdirs")}
 			if want := []string{strconv.Itoa(size), strconv.Itoa(files), strconv.Itoa(subdirs + len(dirs) - i)}; !slices.Equal(got, want) {
 				t.Fatalf("after %s: %s says %v, it has %v", after, d, got, want)
 			}
@@ -202,4 +203,16 @@ func told(t *testing.T, a, b, tree string) {
 			})
 		}
 	}
+}
+
+// promptSum reads a sum again if that took so long that a rank may have stopped waiting for another.
+// The first such timeout ends after 7/16 s.
+func promptSum(t *testing.T, p, name string) (value string) {
+	t.Helper()
+	testkit.Await(t, "a read of "+name+" without a timeout", func() bool {
+		began := time.Now()
+		value = vxattr(t, p, name)
+		return time.Since(began) < 7*time.Second/16
+	})
+	return value
 }
