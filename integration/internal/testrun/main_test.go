@@ -144,3 +144,10 @@ func TestSupervisorAdoptsDaemons(t *testing.T) {
 		t.Errorf("the daemon outlives its job: %v", err)
 	}
 }
+
+func TestNoArgumentIsIgnored(t *testing.T) {
+	_, err := options{}.selectJobs([]string{"quick", "rest"})
+	if err == nil || err.Error() != "quick cannot be combined with rest" {
+		t.Errorf("the error is %v", err)
+	}
+}

@@ -21,6 +21,8 @@ type selection struct {
 func (o options) selectJobs(what []string) (s selection, err error) {
 	names := o.run
 	switch first := suite(what[0]); {
+	case len(what) > 1 && slices.Contains([]string{"quick", "rest", "soak"}, what[0]):
+		return s, fmt.Errorf("%s cannot be combined with %s", what[0], what[1])
 	case first.cluster() && o.run != "":
 		names, s.within, _ = strings.Cut(o.run, "/")
 		s.jobs, err = anyClusterTests(what, names)
