@@ -127,7 +127,7 @@ groups:
         annotations:
           summary: "{{ $labels.daemon }} evicted a client, which may have lost buffered data."
       - alert: CapstanWatchesSuspended
-        expr: capstan_mount_inotify_watches{state="refused"} > 0
+        expr: capstan_mount_inotify_watches{state="suspended"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -58,3 +58,15 @@ tests:
         exp_alerts:
           - exp_labels: {job: capstan, path: /home, role: target, severity: warning}
             exp_annotations: {summary: The mirror whose target is /home has finished no round for an hour.}
+  - name: a watch that stays suspended
+    interval: 1m
+    input_series:
+      - {series: 'capstan_mount_inotify_watches{daemon="/mnt",state="followed"}', values: 3x10}
+      - {series: 'capstan_mount_inotify_watches{daemon="/mnt",state="suspended"}', values: 0 0 1x8}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: CapstanWatchesSuspended}
+      - eval_time: 8m
+        alertname: CapstanWatchesSuspended
+        exp_alerts:
+          - exp_labels: {daemon: /mnt, state: suspended, severity: warning}
+            exp_annotations: {summary: "Inotify watches on /mnt miss the changes of other hosts; its log has the cause."}

@@ -52,8 +52,8 @@ type Kernel interface {
 
 // Stats are for metrics.
 type Stats struct {
-	Followed, Refused int64
-	Replayed, Failed  uint64
+	Followed, Suspended int64
+	Replayed, Failed    uint64
 }
 
 // Follower serves the watches of one mount.
@@ -68,8 +68,8 @@ type Follower struct {
 	watches map[wire.Ino]*watch
 	saved   *mountstate.Inotify
 
-	followed, refused atomic.Int64
-	replayed, failed  atomic.Uint64
+	followed, suspended atomic.Int64
+	replayed, failed    atomic.Uint64
 }
 
 type watch struct {
@@ -101,7 +101,7 @@ func (f *Follower) NoteCaller(thread uint32) { f.finder.noteCaller(thread) }
 
 // Stats returns the present ones.
 func (f *Follower) Stats() Stats {
-	return Stats{Followed: f.followed.Load(), Refused: f.refused.Load(), Replayed: f.replayed.Load(), Failed: f.failed.Load()}
+	return Stats{Followed: f.followed.Load(), Suspended: f.suspended.Load(), Replayed: f.replayed.Load(), Failed: f.failed.Load()}
 }
 
 // Run returns when ctx ends.
@@ -157,7 +157,7 @@ func (f *Follower) replayRecent(ctx context.Context, ino wire.Ino, handle Handle
 
 // review follows a complete search. It drops the watches that have ended, and retries those that have failed.
 func (f *Follower) review(s search) {
-	var followed, refused int64
+	var followed, suspended int64
 	covered := s.began
 	for ino, w := range f.watches {
 		w.handles = slices.DeleteFunc(w.handles, func(h Handle) bool { return !s.handles[h] })
@@ -172,7 +172,7 @@ func (f *Follower) review(s search) {
 				covered = w.since
 			}
 		default:
-			refused++
+			suspended++
 			if s.began.After(w.retryAt) {
 				w.retryAt = time.Time{}
 				w.retried = true
@@ -187,7 +187,7 @@ func (f *Follower) review(s search) {
 	}
 	f.saved.Searched = covered.UnixNano()
 	f.followed.Store(followed)
-	f.refused.Store(refused)
+	f.suspended.Store(suspended)
 }
 
 func (f *Follower) handle(ctx context.Context, events []changes.Event) {

@@ -183,7 +183,7 @@ var Defs = []Def{
 	d("mount_batch_memory_bytes", Gauge, "mount", "Memory of queued items and unread results."),
 	d("mount_batch_cache_bytes", Gauge, "mount", "Memory of the results that batch reads keep for the next epoch."),
 	d("mount_batch_cache_hit_bytes_total", Counter, "mount", "File data that batch reads have found there."),
-	d("mount_inotify_watches", Gauge, "mount", "Inodes with an inotify watch, followed or refused.", "state"),
+	d("mount_inotify_watches", Gauge, "mount", "Inodes with an inotify watch, followed or suspended.", "state"),
 	d("mount_inotify_changes_total", Counter, "mount", "Changes of other hosts for inotify, replayed or failed.", "result"),
 	d("mount_local_locks_total", Counter, "mount", "File locks and unlocks that the mount has granted without a rank."),
 	d("mount_revokes_open", Gauge, "mount", "Revokes in progress."),

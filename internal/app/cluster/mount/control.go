@@ -57,7 +57,7 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	})
 	reg.Register("watches", func(json.RawMessage) (any, error) {
 		stats := m.server.InotifyStats()
-		return localmount.Watches{Followed: stats.Followed, Suspended: stats.Refused}, nil
+		return localmount.Watches{Followed: stats.Followed, Suspended: stats.Suspended}, nil
 	})
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
 	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })

@@ -41,7 +41,7 @@ func mountMetrics(cl *client.Client, server *fuse.Server) metrics.Source {
 		k.Put("mount_batch_cache_bytes", float64(m.SampleMemory))
 		inotify := server.InotifyStats()
 		k.Put("mount_inotify_watches", float64(inotify.Followed), "followed")
-		k.Put("mount_inotify_watches", float64(inotify.Refused), "refused")
+		k.Put("mount_inotify_watches", float64(inotify.Suspended), "suspended")
 		k.Count("mount_inotify_changes_total", inotify.Replayed, "replayed")
 		k.Count("mount_inotify_changes_total", inotify.Failed, "failed")
 		k.Count("mount_local_locks_total", m.LocalLocks)
