@@ -15,10 +15,11 @@ const (
 	Level2                  // version 0.2.0
 	Level3                  // version 0.3.0
 	Level4                  // version 0.4.0
-	Level5
+	Level5                  // version 0.5.0
+	Level6
 
 	// CurrentLevel is the level of this program.
-	CurrentLevel = Level5
+	CurrentLevel = Level6
 )
 
 // levelShift is the first bit of Hello.Features that announces levels. There is one bit for each
@@ -45,6 +46,8 @@ var releasedTypes = [CurrentLevel][]typeRange{
 	Level3: {{0x121, 0x121}, {0x128, 0x129}, {0x248, 0x249}, {0x250, 0x254}, {0x4e8, 0x4e8},
 		{0x4f0, 0x4f2}},
 	Level4: nil, // it added only fields
+	Level5: {{0x028, 0x028}, {0x130, 0x131}, {0x31c, 0x31d}, {0x340, 0x342}, {0x348, 0x349},
+		{0x4d0, 0x4d2}},
 }
 
 // Level returns the level that added t.

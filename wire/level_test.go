@@ -62,6 +62,7 @@ var releasedLayouts = map[Level]string{
 	Level2: "f81a7f032aa1d324",
 	Level3: "62af2aada33c302d",
 	Level4: "f9faf379a13d15a1",
+	Level5: "4b092241c9a140ad",
 }
 
 func TestReleasedLevelsAreFrozen(t *testing.T) {

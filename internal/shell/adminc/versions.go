@@ -27,6 +27,7 @@ var releaseOfLevel = map[wire.Level]string{
 	wire.Level3: "0.3.0",
 	wire.Level4: "0.4.0",
 	wire.Level5: "0.5.0",
+	wire.Level6: "0.6.0",
 }
 
 func (v *Version) setLevel(level wire.Level) {
