@@ -89,6 +89,9 @@ type ShardReply struct {
 	Seq      uint64
 	Status   ShardStatus
 	CRC      uint32
+	// Bad, with ShardCorrupt, lists the unreadable bytes of the range, by their offsets in the shard.
+	// The data has zeros in their place. If Bad is empty, none of the shard can be trusted.
+	Bad []Extent `wire:"optional,6"`
 }
 
 // ShardQuery tells a primary of shards that the sender holds. The primary answers with a
