@@ -43,6 +43,10 @@ var releasedCommands = []struct{ since, name, script string }{
 	{"0.4.0", "snap-rmtree", `capstan snap rmtree --yes d; test ! -e d`},
 	{"0.4.0", "undelete", `capstan snap versions d/f | has .snap/one/f; rm d/f; capstan undelete d/f; has two <d/f`},
 	{"0.4.0", "find", `capstan find d --name big | has d/moved/big; capstan du d | has d/moved`},
+	{"0.5.0", "find-links", `capstan find d --links --name link | has d/link; capstan du -sh d/f d/moved | has 'd/moved*d/f'`},
+	{"0.5.0", "audit", `capstan audit on d; rm d/f; sync d; capstan audit show d/f | has 'delete*/d/f'; capstan audit off d`},
+	{"0.5.0", "watch", `exec 3< <(exec "$program" watch d); trap "kill $!" EXIT
+		grep -m1 watching <&3; touch d/new; grep -m1 'created.*d/new' <&3`},
 }
 
 // A cron job or a container keeps the program of a release after its host's mount has been upgraded.

@@ -75,7 +75,11 @@ type storedBucket struct {
 func (s *storedBucket) write(mnt string) {
 	t, c := s.t, s.c
 	must(t, os.Chown(mkdir(t, mnt+"/bucket"), 1000, 1000))
-	c.Must("s3", "bucket", "add", "results", "/bucket")
+	add := []string{"s3", "bucket", "add", "results", "/bucket"}
+	if releasedSince(s.version, "0.5.0") {
+		add = append(add, "--umask", "027")
+	}
+	c.Must(add...)
 	s.key = resultOf[registry.Key](t, c, "s3", "key", "create", "--user", "1000", "--groups", "1000,50")
 	s.data = noise(3, store.MinPartBytes)
 	file := t.TempDir() + "/data"
@@ -85,6 +89,9 @@ func (s *storedBucket) write(mnt string) {
 
 func (s *storedBucket) checkAndRemove(mnt string) {
 	s.checkObjects()
+	if releasedSince(s.version, "0.5.0") {
+		says(s.t, s.c, []string{`"umask": "027"`}, "s3", "bucket", "ls", "--json")
+	}
 	wantContents(s.t, mnt+"/bucket/dir/put", s.data)
 	s.c.Must("s3", "key", "rm", s.key.ID)
 	s.c.Must("s3", "bucket", "rm", "results")

@@ -108,12 +108,7 @@ func (d *director) takeOver(site.Injector) (victim string, repair func()) {
 	d.cluster.AwaitHealthy()
 	c := pick(d.rng, d.cluster.Clients...)
 	// A takeover gives up, harmlessly, if the mount needs too long to write its data.
-	replace := func() { testkit.Await(d.t, "a takeover", c.TakeOver) }
-	if released := d.cluster.Clients[len(d.cluster.Clients)-1]; c == released {
-		d.alone(replace) // version 0.4.0 would repeat a snapshot's rmdir, and get ENOENT
-	} else {
-		replace()
-	}
+	testkit.Await(d.t, "a takeover", c.TakeOver)
 	if d.watcher != nil {
 		testkit.Await(d.t, "a takeover of the watcher", d.watcher.mount.TakeOver)
 	}
