@@ -17,6 +17,7 @@ type Check struct {
 	disturb bool // needs Config.Disturb
 	race    bool // takes its slice of time, and is repeated with --minutes
 	run     func(*T)
+	away    func(*awayScene) // in place of run, for a check of an outage
 }
 
 // Checks are all checks, by feature.
@@ -116,6 +117,7 @@ func buildChecks() (all []Check) {
 	apart("across")
 	add("mmap/locked-rows", lockedRows, "stores into one page that are made and synced in turn under a lock all last")
 	race("mmap/beside-write", writeBesideMapping, "write-back of a mapped page does not undo a write to other bytes of it")
+	all = slices.Concat(all, outageChecks("outage", false), outageChecks("outage-failover", true))
 	features := map[string]int{} // of one feature stand together, in the order of its first
 	for _, c := range all {
 		f, _, _ := strings.Cut(c.Name, "/")

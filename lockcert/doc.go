@@ -12,7 +12,8 @@
 // A check is a *scene*, played one call at a time with one right answer each, or a *race*,
 // in which the workers run programs of their own and the history is judged afterwards. Every
 // check runs with all workers on one mount, and again with the workers spread over all of
-// them. What POSIX leaves open is reported apart and never fails a file system.
+// them. What POSIX leaves open is reported apart and never fails a file system. The scenes of an
+// outage run side by side, while the host of the second mount is cut off; see outage.go.
 //
 // Run is the coordinator. The agent of a local mount is part of its process; that of HOST:/DIR is
 // started by a launch command. await.go and call.record keep latency, other clocks and lost workers

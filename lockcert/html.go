@@ -71,7 +71,7 @@ func (r *Report) WriteHTML(w io.Writer) error {
 		p.Heads = append(p.Heads, placeNames[place])
 	}
 	for _, x := range r.Results {
-		if x.Place == r.Places[0] {
+		if r.beginsRow(x) {
 			p.Rows = append(p.Rows, r.matrixRow(x))
 		}
 	}

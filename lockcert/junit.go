@@ -70,7 +70,7 @@ func (r *Report) WriteJUnit(w io.Writer) error {
 		case x.Status == Skip:
 			c.Skipped = &junitNote{Message: x.Detail}
 			suite.Skipped++
-		case x.Undecided > 0:
+		case x.Undecided > 0 || x.FreedAfter > 0:
 			c.Output = x.word()
 		}
 		suite.Cases = append(suite.Cases, c)

@@ -175,7 +175,11 @@ func nextSeed(t *testing.T) uint64 { return seeds.First(t) + runs.Add(1) - 1 }
 // in the tests of integration/ only.
 func TestEveryCheckCanFail(t *testing.T) {
 	caught := map[string]bool{}
-	for _, f := range Faults {
+	faults := slices.Clone(Faults)
+	for f, checks := range outageFlaws {
+		faults = append(faults, Fault{Name: string(f), Catches: checks})
+	}
+	for _, f := range faults {
 		checks, err := Select(f.Catches)
 		if err != nil {
 			t.Fatalf("%s: %v", f.Name, err)

@@ -45,23 +45,20 @@ func (c *call) snapshot() []Event {
 	return append([]Event(nil), c.events...)
 }
 
-func (c *call) ended() bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
-	}
-}
+func (c *call) ended() bool { return closed(c.done) }
 
 // pool keeps idle workers of each mount for the next check.
 type pool struct {
 	hosts []*host // by mount
 	su    setup
-	idle  map[int][]*worker
+
+	mu   sync.Mutex // the checks of an outage run side by side
+	idle map[int][]*worker
 }
 
 func (p *pool) get(mount int) (*worker, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if l := p.idle[mount]; len(l) > 0 {
 		p.idle[mount] = l[:len(l)-1]
 		return l[len(l)-1], nil
@@ -79,6 +76,8 @@ func (p *pool) put(w *worker) {
 	if !busy {
 		select {
 		case <-w.send(request{}, 0).done:
+			p.mu.Lock()
+			defer p.mu.Unlock()
 			p.idle[w.mount] = append(p.idle[w.mount], w)
 			return
 		case <-w.life.Done():

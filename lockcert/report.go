@@ -33,6 +33,8 @@ type Result struct {
 	Calls     int     `json:"calls"`
 	Undecided int     `json:"undecided,omitempty"` // histories too large to decide in time
 	Seconds   float64 `json:"seconds"`
+	// FreedAfter is the time in seconds from the cut until another host had the lock.
+	FreedAfter float64 `json:"freedAfter,omitempty"`
 }
 
 // counts reports whether the result makes the file system not conformant.
@@ -66,6 +68,11 @@ func (r *Report) add(n Result) {
 
 func (r *Report) find(check, place string) int {
 	return slices.IndexFunc(r.Results, func(x Result) bool { return x.Check == check && x.Place == place })
+}
+
+// beginsRow reports whether x is the first result of its check. An outage has none on one mount.
+func (r *Report) beginsRow(x Result) bool {
+	return x.Place == r.Places[0] || r.find(x.Check, r.Places[0]) < 0
 }
 
 func (r *Report) failed(check, place string) bool {
@@ -120,6 +127,8 @@ func (x *Result) word() string {
 		return "differs"
 	case x.Status == Pass && x.Undecided > 0:
 		return fmt.Sprintf("ok (%d undecided)", x.Undecided)
+	case x.Status == Pass && x.FreedAfter > 0:
+		return fmt.Sprintf("ok (after %.1f s)", x.FreedAfter)
 	}
 	return x.Status
 }
@@ -135,7 +144,7 @@ func (r *Report) WriteMatrix(w io.Writer) error {
 	fmt.Fprintln(tw, line)
 	last := ""
 	for _, x := range r.Results {
-		if x.Place != r.Places[0] {
+		if !r.beginsRow(x) {
 			continue
 		}
 		feature, check, _ := strings.Cut(x.Check, "/")
@@ -164,7 +173,7 @@ func (r *Report) WriteMatrix(w io.Writer) error {
 		}
 	}
 	for _, x := range r.Results {
-		if x.Status == Skip && x.Place == r.Places[0] {
+		if x.Status == Skip && r.beginsRow(x) {
 			fmt.Fprintf(w, "\n%s was skipped: %s\n", x.Check, x.Detail)
 		}
 	}
@@ -243,6 +252,8 @@ func (r *Report) WriteTAP(w io.Writer) error {
 		switch {
 		case x.Status == Skip:
 			tag = " # SKIP " + x.Detail
+		case x.FreedAfter > 0:
+			tag = fmt.Sprintf(" # after %.1f s", x.FreedAfter)
 		case x.Status == Fail:
 			word = "not ok"
 			if x.Apart {

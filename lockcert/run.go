@@ -33,6 +33,11 @@ type Config struct {
 	// take over; it returns when that has begun. Without it the checks that need it are left out.
 	Disturb string
 	Worker  []string // the command that calls Worker with one more argument; default: this program with Verb
+	// Cut and Heal are shell commands that cut the host of the second mount off from all servers, and
+	// connect it again. Without them the outage checks are left out.
+	Cut, Heal string
+	// OutageLimit is how long the locks of that host are waited for (default DefaultOutageLimit).
+	OutageLimit time.Duration
 	// Launch is a shell command that runs its arguments on another host (default DefaultLaunch).
 	// {host} stands for the host, which is appended otherwise.
 	Launch string
@@ -93,6 +98,10 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	checks, err := Select(cfg.Only)
 	if err != nil {
 		return nil, err
+	}
+	checks, outages, err := splitOutages(&cfg, checks)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrSetup, err)
 	}
 	if cfg.Disturb == "" && len(cfg.Only) == 0 {
 		checks = slices.DeleteFunc(checks, func(c Check) bool { return c.disturb })
@@ -158,7 +167,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 			}
 		}
 		if cfg.Minutes == 0 || made == 0 || time.Now().After(end) {
-			return rep.end(), nil
+			return runOutages(ctx, &cfg, p, s.bases, outages, rep)
 		}
 	}
 }
@@ -182,6 +191,7 @@ func (cfg *Config) fill() {
 	if len(cfg.Worker) == 0 {
 		cfg.Worker = selfAsWorker()
 	}
+	cfg.OutageLimit = cmp.Or(cfg.OutageLimit, DefaultOutageLimit)
 	cfg.Launch = cmp.Or(strings.TrimSpace(cfg.Launch), DefaultLaunch)
 	cfg.RemoteBinary = cmp.Or(cfg.RemoteBinary, DefaultRemoteBinary)
 	if cfg.HostTimeout <= 0 {

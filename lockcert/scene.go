@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -279,12 +277,9 @@ const recovery = time.Minute
 // disturb restarts the server, as Config.Disturb says. Until recovered calls may take longer.
 func (t *T) disturb() {
 	t.usual, t.patience = t.patience, max(t.patience, recovery)
-	began := now()
-	out, err := exec.Command("sh", "-c", t.disturbBy).CombinedOutput()
-	if err != nil {
-		panic(broken{fmt.Errorf("%s: %w: %s", t.disturbBy, err, strings.TrimSpace(string(out)))})
-	}
-	t.trace = append(t.trace, Event{Step: Step{Op: "the server is restarted"}, Worker: disturber, Call: began, Ret: now()})
+	e, err := runCommand("the server is restarted", t.disturbBy)
+	orBroken(err)
+	t.trace = append(t.trace, e)
 }
 
 // recovered ends the patience of disturb: workers on all mounts have been answered.
