@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/figures"
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
 	"github.com/capstan-fs/capstan/bench/internal/locks"
+	"github.com/capstan-fs/capstan/bench/internal/outages"
 	"github.com/capstan-fs/capstan/bench/internal/ranks"
 	"github.com/capstan-fs/capstan/bench/internal/ranksim"
 	"github.com/capstan-fs/capstan/bench/internal/rig"
@@ -30,6 +31,7 @@ var commands = []command{
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
 	{"ranks", "slowed ranks with ideal pins, and with the balancer", ranks.Run},
 	{"changes", "watches and the audit log; needs inotifywait", watching.Run},
+	{"outages", "lockcert's outage checks on Capstan and other file systems", outages.Run},
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},
@@ -54,6 +56,7 @@ func preset(name, peers, flags string) command {
 
 func main() {
 	delaylink.RelayIfChild()
+	outages.WorkIfChild()
 	if len(os.Args) < 2 || slices.Contains([]string{"help", "-h", "-help", "--help"}, os.Args[1]) {
 		help(os.Stdout)
 		return

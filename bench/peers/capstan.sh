@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Capstan with OSDS (3) OSDs and one rank, or with one OSD and RANKS ranks.
+# Capstan with OSDS (3) OSDs and one rank, or with one OSD and RANKS ranks. A failover needs STANDBYS.
 # BINARY is the program to run, and PEER the variant. The
 # cluster's files are in CLUSTER_DISK if that is set. BATCH allows batch reads. See common.sh for usage.
 . "$(dirname "$0")/common.sh"
@@ -24,7 +24,7 @@ move_osds() {
 }
 
 up() {
-	local flags=(${OSD_SIZE:+--osd-size "$OSD_SIZE"} ${OSDS:+--osds "$OSDS" --balance-every 0})
+	local flags=(${STANDBYS:+--standbys "$STANDBYS"} ${OSD_SIZE:+--osd-size "$OSD_SIZE"} ${OSDS:+--osds "$OSDS" --balance-every 0})
 	[ -z "${RANKS:-}" ] || flags+=(--ranks "$RANKS" --standbys 0 --osds 1 --pool-size 1)
 	if variant tls encrypted; then flags+=(--secure); fi
 	if variant encrypted; then
@@ -58,6 +58,10 @@ convert() {
 ranks() {
 	await 60 status_is "[rank['state'] for rank in j['ranks']] == $RANKS * ['active']"
 	dev status --json | json '*(daemon["pid"] for daemon in j if daemon["role"] == "mds")'
+}
+
+failover() {
+	dev kill "$(admin fs status | awk '$1 == "rank" && $2 == 0 { print $4 }')"
 }
 
 used_bytes() { admin status --json | json 'sum(osd["used"] for osd in j["osds"])'; }

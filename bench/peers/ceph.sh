@@ -101,6 +101,8 @@ ranks() {
 	cat "$dir"/pids/mds-*
 }
 
+failover() { admin mds fail bench:0; }
+
 used_bytes() { admin osd df -f json | json 'j["summary"]["total_kb_used_data"] * 1024'; }
 
 evict() {

@@ -1,10 +1,11 @@
-# Sourced by each peer's script, which is run as PEER.sh check|up|remount|evict|settle|ranks|down [DIR].
+# Sourced by each peer's script, which is run as PEER.sh check|up|remount|evict|settle|ranks|failover|down [DIR].
 #
 #   check     fail, naming what to install, unless the peer can run here
 #   up        create DIR, start the servers and mount DIR/mnt-a and DIR/mnt-b
 #   remount   mount both again, with empty client caches; server caches stay warm. With MOUNTS, such
 #             as "mnt-1 mnt-2", it mounts those instead
 #   ranks     print the process ids of the RANKS metadata servers, if up was given that number
+#   failover  replace the active metadata server, and return when that has begun
 #   evict     drop file data from the servers' caches
 #   settle    wait until all data has its final form, and print the bytes that the servers use
 #   down      unmount, stop what up started and delete DIR
@@ -77,6 +78,8 @@ used_bytes() { die "cannot count the space that it uses"; }
 
 ranks() { die "has no ranks"; }
 
+failover() { die "has no metadata server"; }
+
 convert() { :; }
 
 settle() {
@@ -116,12 +119,12 @@ down() {
 
 main() {
 	case $action:$dir in
-	check:* | remount:/* | evict:/* | settle:/* | ranks:/* | down:/*) "$action" ;;
+	check:* | remount:/* | evict:/* | settle:/* | ranks:/* | failover:/* | down:/*) "$action" ;;
 	up:/*)
 		mkdir "$dir"
 		mkdir "$dir"/{log,pids,mnt-a,mnt-b}
 		up
 		;;
-	*) die "usage: $0 check | up DIR | remount DIR | evict DIR | settle DIR | ranks DIR | down DIR, where DIR is absolute" ;;
+	*) die "usage: $0 check | up DIR | remount DIR | evict DIR | settle DIR | ranks DIR | failover DIR | down DIR, where DIR is absolute" ;;
 	esac
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # MooseFS: a master, three chunkservers and three copies of each file. See common.sh for usage.
 # It runs at normal priority like the other peers, instead of its default of nice -19.
+# MFSMASTER_SETTINGS may list further settings of the master, each as NAME=VALUE.
 . "$(dirname "$0")/common.sh"
 # Chunkservers refuse 127.0.0.1, so this address is added inside the network namespace of `bench compare`.
 address=10.99.99.2
@@ -11,6 +12,8 @@ start_server() { # start_server NAME PROGRAM SETTING...
 	printf '%s\n' WORKING_USER=root WORKING_GROUP=root LOCK_MEMORY=0 NICE_LEVEL=0 "DATA_PATH=$dir/$1" "${@:3}" >"$dir/$1.cfg"
 	start "$1" "$2" -f -c "$dir/$1.cfg" start
 }
+
+start_master() { start_server master mfsmaster "EXPORTS_FILENAME=$dir/exports.cfg" ${MFSMASTER_SETTINGS:-}; }
 
 listening() { [ -n "$(ss -Hltn 'sport = 9421')" ]; }
 
@@ -26,7 +29,7 @@ up() {
 	mkdir "$dir/master"
 	printf 'MFSM NEW' >"$dir/master/metadata.mfs"
 	echo "* / rw,alldirs,admin,maproot=0:0" >"$dir/exports.cfg"
-	start_server master mfsmaster "EXPORTS_FILENAME=$dir/exports.cfg"
+	start_master
 	await 60 listening
 	for id in 1 2 3; do
 		mkdir "$dir/chunk$id" "$dir/disk$id"
@@ -36,6 +39,14 @@ up() {
 	remount
 	mfssetgoal 3 "$dir/mnt-a"
 	await 120 replicating
+}
+
+failover() { # this edition has no standby
+	local pid
+	pid=$(cat "$dir/pids/master")
+	kill "$pid"
+	await 60 ended "$pid"
+	start_master
 }
 
 # Under `bench latency` a client has no 127.0.0.1, where mfsmount would listen for its tools.
