@@ -37,6 +37,7 @@ func Run() {
 	limit := flag.Duration("limit", lockcert.DefaultOutageLimit, "longest wait for the locks of the host that is cut off")
 	lineup := rig.SetupLineup("capstan ceph moosefs")
 	rig.Must(os.Setenv("STANDBYS", "1"))
+	rig.Must(os.Setenv("MOUNTS", "mnt-a"))
 	link := delaylink.New()
 	var reports strings.Builder
 	lineup.Alternate(func(i int, p rig.Peer) {
