@@ -79,6 +79,19 @@
 //   - Each other file that it has closed is whole, or `capstan lost` and the events name it.
 //   - A snapshot has what was closed before it, or it fails, or the loss is named.
 //
+// # Requeued programs
+//
+// In these kinds, which are in package requeue, the third host is cut off or paused until a replacement of
+// its program has run on another host. Half of them add a failover. The first program goes on writing
+// after the return. If it had a lock, it must work again once it has closed that file.
+//
+//   - `requeue-sqlite`: sqlite3 with any kind of journal, at any point of a transaction. The database
+//     stays sound, and has every confirmed transaction.
+//   - `requeue-job`: a shell script under flock, whose children write results and checkpoints. The
+//     directory stays as the replacement has left it.
+//   - `requeue-mover`: a program without a lock copies synced files and deletes the originals. A copy of
+//     each is left.
+//
 // # Pauses
 //
 // docs/performance.md has the method of `make fault-times`. These are its rows, with their targets:

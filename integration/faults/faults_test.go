@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/absence"
+	"github.com/capstan-fs/capstan/integration/internal/requeue"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
@@ -67,7 +68,7 @@ func (c cycle) run(n int, f site.Fault) {
 func TestFaults(t *testing.T) {
 	onRequest(t, "faults")
 	only := os.Getenv("FAULTS")
-	kinds := absence.Chosen(t, site.Sicknesses)
+	kinds := absence.Chosen(t, site.Sicknesses, requeue.Faults...)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()
 		checkWhy(t, seeds.First(t), site.Chosen(t, site.Faults...))

@@ -33,10 +33,10 @@ var Expiry = kind("session-expiry", func(t *trial) {
 	alone(t)
 })
 
-// Chosen returns those of all kinds, here and in package site, that match $FAULTS. Expiry is among them
-// only if no other is.
-func Chosen(t *testing.T, sick []site.Sickness) []site.Fault {
-	kinds := site.Chosen(t, slices.Concat(site.Faults, []site.Fault{site.Pair}, Faults, site.SickFaults(sick))...)
+// Chosen returns those of all kinds, here, in package site and in more, that match $FAULTS. Expiry is
+// among them only if no other is.
+func Chosen(t *testing.T, sick []site.Sickness, more ...site.Fault) []site.Fault {
+	kinds := site.Chosen(t, slices.Concat(site.Faults, []site.Fault{site.Pair}, Faults, more, site.SickFaults(sick))...)
 	if len(kinds) == 0 {
 		kinds = site.Chosen(t, Expiry)
 	}
