@@ -15,10 +15,20 @@ def load(count):
     global contents
     contents = {n: pathlib.Path(f"in/{n}").read_bytes() for n in range(1, count + 1)}
 
+copied = set()
+
+def copy(n):
+    pathlib.Path(f"out/{n}").write_bytes(contents[n])
+    copied.add(n)
+
+def delete(n):
+    if n in copied:
+        os.unlink(f"in/{n}")
+
 def move(*numbers):
     for n in numbers:
-        pathlib.Path(f"out/{n}").write_bytes(contents[n])
-        os.unlink(f"in/{n}")
+        copy(n)
+        delete(n)
 
 def use_directories():
     for directory in map(pathlib.Path, ("in", "out")):
@@ -46,8 +56,17 @@ func mover(t *trial) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	restart := pick(t, "rm -f out/scratch; rmdir --ignore-fail-on-non-empty out; mkdir -p out", "mkdir out/2 out/6")
-	t.note("%s", restart)
-	t.outage(func() { first.send("move(1, 2, 3, 4)") }, func() { t.on(t.other, restart+"; sync out .") })
+	early, late := "move(1, 2, 3, 4)", ""
+	if t.Rand.IntN(2) == 0 { // the host's cache has expired by the time of the deletion
+		early, late = "copy(2)", "delete(2)"
+	}
+	t.note("%s beside %q", early, restart)
+	t.outage(func() { first.send(early) }, func() {
+		t.on(t.other, restart+"; sync out .")
+		first.send(late)
+		time.Sleep(2 * time.Second) // the call must begin before the return
+	})
+	first.answer()
 	first.answer()
 	for n := 5; n <= movedFiles; n++ {
 		first.try(fmt.Sprintf("move(%d)", n))
