@@ -150,7 +150,13 @@ func commandRow(verb *cobra.Command) string {
 		}
 	})
 	use := strings.NewReplacer("capstan ", "", " [flags]", "", "|", `\|`).Replace(verb.UseLine())
-	return fmt.Sprintf("| `%s` | %s | %s |\n", use, verb.Short, strings.Join(flags, " "))
+	const maxCell = 180 // as in internal/doctest
+	cell := strings.Join(flags, " ")
+	if len(cell) > maxCell {
+		half := len(flags) / 2
+		cell = strings.Join(flags[:half], " ") + " |\n| | | " + strings.Join(flags[half:], " ")
+	}
+	return fmt.Sprintf("| `%s` | %s | %s |\n", use, verb.Short, cell)
 }
 
 func TestRelatedVerbsShareAGroup(t *testing.T) {
