@@ -143,6 +143,8 @@ type Block struct {
 	Instance wire.Instance
 	Reason   string
 	Clean    bool
+	// Replace gives an existing entry the new reason. Ranks let no client reclaim that an operator has fenced.
+	Replace bool `wire:"optional,6"`
 }
 
 func (c *Block) String() string { return fmt.Sprintf("blocklist %v (%s)", c.Instance, c.Reason) }
@@ -154,16 +156,21 @@ func (c *Block) apply(e *edit) error {
 	if r, _, ok := e.old.FS.Holder(c.Instance); ok {
 		return (&MDSFail{Rank: r, Instance: c.Instance, Reason: c.Reason}).apply(e)
 	}
+	if entry, fenced := e.old.OSD.Blocklist[c.Instance]; fenced && c.Replace {
+		entry.Reason, entry.Clean = c.Reason[:min(len(c.Reason), maxBlockReason)], false
+		e.osdMap().SetBlocked(c.Instance, entry)
+		return nil
+	}
 	e.block(c.Instance, c.Reason, c.Clean)
 	return nil
 }
 
+const maxBlockReason = 200
+
 // block fences i from this epoch on. One that is fenced stays so since its first epoch; an
 // unclean end outlives a clean one.
 func (e *edit) block(i wire.Instance, reason string, clean bool) {
-	if len(reason) > 200 {
-		reason = reason[:200]
-	}
+	reason = reason[:min(len(reason), maxBlockReason)]
 	if in, ok := e.old.OSD.Blocklist[i]; ok {
 		if in.Clean && !clean {
 			in.Clean, in.Reason = false, reason

@@ -69,9 +69,11 @@ type verb struct {
 
 // verbs is the table; a longer match of words wins over none.
 var verbs = []verb{
-	{"blocklist add", "KIND.NUM/NONCE [REASON]", 1, 12, func(_ *Leader, a []string) (Change, error) {
+	{"blocklist add", "KIND.NUM/NONCE [REASON]", 1, 12, func(l *Leader, a []string) (Change, error) {
 		i, err := ParseInstance(a[0])
-		return &Block{Instance: i, Reason: strings.Join(append([]string{"operator"}, a[1:]...), " ")}, err
+		old, fenced := l.state.OSD.Blocklist[i]
+		evicted := fenced && i.Kind == wire.KindClient && !old.Clean && !strings.HasPrefix(old.Reason, "operator")
+		return &Block{Instance: i, Reason: strings.Join(append([]string{"operator"}, a[1:]...), " "), Replace: evicted}, err
 	}},
 	{"osd down", "ID", 1, 1, func(l *Leader, a []string) (Change, error) {
 		o, err := l.osd(a[0])

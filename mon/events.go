@@ -59,6 +59,8 @@ func (s State) Logged(old State, c Change, at eventlog.Time) State {
 	case *Block:
 		if c.Instance.Kind == wire.KindClient && s.OSD.IsBlocklisted(c.Instance) && !old.OSD.IsBlocklisted(c.Instance) {
 			t.add(eventlog.Client, eventlog.Warn, c.Instance.String(), "evicted: %s", c.Reason)
+		} else if c.Replace {
+			t.add(eventlog.Client, eventlog.Warn, c.Instance.String(), "may reclaim nothing: %s", c.Reason)
 		}
 	}
 	s.Events = s.Events.Add(t.events...)

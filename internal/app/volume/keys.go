@@ -148,7 +148,8 @@ func (m *Manager) Evict(ctx context.Context, match func(session string) bool) er
 		return fmt.Errorf("list the sessions: %w", err)
 	}
 	for _, s := range ranks[0].Value {
-		if match(fmt.Sprintf("%s pid %d", s.Host, s.PID)) {
+		evicted := s.State == "evicting" || s.State == "dead" // to fence those again needs monitors of 0.6.0
+		if !evicted && match(fmt.Sprintf("%s pid %d", s.Host, s.PID)) {
 			if _, err := m.env.MonCommand(ctx, "blocklist", "add", s.Client, "fenced"); err != nil {
 				return err
 			}
