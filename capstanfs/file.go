@@ -113,7 +113,8 @@ func (f *File) Truncate(size int64) error {
 		if size < 0 || !f.writable() {
 			return syscall.EINVAL
 		}
-		return truncate(c, f.handle.Ino(), size)
+		_, err := c.Client.Fsetattr(c.K, f.handle, truncation(size))
+		return err
 	})
 }
 

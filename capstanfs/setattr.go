@@ -64,7 +64,7 @@ func (fsys *FS) Truncate(name string, size int64) error {
 		if err := c.May(n.Ino, perm.Write); err != nil {
 			return err
 		}
-		return truncate(c, n.Ino, size)
+		return setattr(c, n.Ino, truncation(size))
 	})
 }
 
@@ -73,8 +73,8 @@ func setattr(c *vfs.Call, ino wire.Ino, s client.SetAttr) error {
 	return err
 }
 
-func truncate(c *vfs.Call, ino wire.Ino, size int64) error {
-	return setattr(c, ino, client.SetAttr{Set: wire.SetSize | wire.SetMtimeNow, Attr: wire.SetAttr{Size: uint64(size)}})
+func truncation(size int64) client.SetAttr {
+	return client.SetAttr{Set: wire.SetSize | wire.SetMtimeNow, Attr: wire.SetAttr{Size: uint64(size)}}
 }
 
 // owned returns EPERM unless the session may act as the owner of ino.

@@ -64,6 +64,14 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (Attr, error) { return c.names.Setattr(o, in, s.Set, s.Attr) })
 }
 
+// Fsetattr is Setattr through an open file. It fails if that has lost its locks or its data.
+func (c *Client) Fsetattr(k *Caller, f *File, s SetAttr) (Attr, error) {
+	return paced(c, k, f.Ino(), func(o *op.Op, in *inode.Inode) (Attr, error) {
+		o.Through(f.h)
+		return c.names.Setattr(o, in, s.Set, s.Attr)
+	})
+}
+
 // Readlink returns a symlink's target, which never changes.
 func (c *Client) Readlink(k *Caller, ino wire.Ino) (string, error) {
 	if InSnapshot(ino) {

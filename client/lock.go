@@ -4,6 +4,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/wire"
@@ -39,10 +40,15 @@ func (c *Client) Getlk(k *Caller, f *File, l wire.FileLock) (wire.FileLock, erro
 // It waits for nothing, and asks nothing when the owner holds nothing.
 func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 	defer c.on(nil, f).End()
+	f.h.Inode.Holders.Close(holders.Owner{ID: owner, Flock: flock})
 	if in := f.h.Inode; in.Locks.HasOwner(owner, flock) {
 		c.locks.UnlockOwner(in, owner, flock)
 	}
 }
+
+// LostLocks returns the files whose lost locks keep a caller from changing anything. UnlockOwner ends
+// that, as does the last Release of the file.
+func (c *Client) LostLocks(k *Caller) []wire.Ino { return c.env.Holders.LostBy(op.AuthorOf(k)) }
 
 // Holds reports whether owner holds a range lock on f's inode.
 func (c *Client) Holds(f *File, owner uint64) bool {

@@ -33,6 +33,7 @@ func (c *Client) Persist(state *mountstate.State) {
 	if top := c.snaps.Top; top.Ino != 0 {
 		state.Root, *state.InSnapshots = top.Ino, mountstate.InSnapshots{Of: c.inodes.Root.Ino, Live: top.Live}
 	}
+	c.env.Holders.MirrorIn(state)
 	c.inodes.Root.Save()
 	c.sessions.Save()
 }

@@ -62,6 +62,11 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 	if auditedOps[op] || fs.c.CountsUsage() {
 		k.Job = fs.jobs.Of(h.Pid)
 	}
+	if admittedOps[op] && (op != opWrite || h.Pid != 0) { // a write-back would hold the RELEASE up
+		for _, ino := range fs.c.LostLocks(&k) {
+			fs.drainAllReleases(ino) // the caller may have closed the file just now
+		}
+	}
 	return k
 }
 
@@ -204,13 +209,22 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *f
 	if s.Set == 0 && fs.watches && k.Idmapped == nil && inChown(in.Pid) {
 		s.Set = wire.SetKillSuid
 	}
-	a, err := fs.c.Setattr(&k, fs.ino(in.NodeId), s)
+	a, err := fs.changeAttrs(&k, in, s)
 	if err != nil {
 		return status(err)
 	}
 	fs.fillAttr(&out.Attr, &a)
 	out.SetTimeout(a.TTL)
 	return fuse.OK
+}
+
+func (fs *fileSystem) changeAttrs(k *client.Caller, in *fuse.SetAttrIn, s client.SetAttr) (client.Attr, error) {
+	if fh, named := in.GetFh(); named {
+		if h := fs.fhs.get(fh); h != nil {
+			return fs.c.Fsetattr(k, h.f, s)
+		}
+	}
+	return fs.c.Setattr(k, fs.ino(in.NodeId), s)
 }
 
 func (fs *fileSystem) made(h *fuse.InHeader, name string, e client.Entry, err error, out *fuse.EntryOut) fuse.Status {

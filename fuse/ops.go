@@ -25,6 +25,10 @@ func opSet(names ...string) (set [numOps]bool) {
 // auditedOps may get a record in the audit log, which names the caller's job.
 var auditedOps = opSet("UNLINK", "RMDIR", "RENAME", "RENAME2", "SETATTR", "SETXATTR", "REMOVEXATTR", "IOCTL")
 
+// admittedOps fail if their caller has lost a lock. An OPEN does so if it truncates.
+var admittedOps = opSet("SETATTR", "SYMLINK", "MKNOD", "MKDIR", "UNLINK", "RMDIR", "RENAME", "RENAME2", "LINK", "OPEN", "WRITE",
+	"SETXATTR", "REMOVEXATTR", "CREATE", "IOCTL", "FALLOCATE", "COPY_FILE_RANGE", "TMPFILE")
+
 // opCounts counts requests of all mounts of this process.
 var opCounts [numOps]atomic.Uint64
 

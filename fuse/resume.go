@@ -87,11 +87,17 @@ func (fs *fileSystem) restore(state *mountstate.State, sessions *client.Resumpti
 		h.closed = true // it may be
 		h.reads.Store(true)
 	}
-	for _, l := range state.Locks.All() {
-		if h := fs.fhs.get(l.Owner); h != nil && l.Flock {
-			h.flock = l.Owner
+	restoreFlock := func(owner uint64, flock bool) {
+		if h := fs.fhs.get(owner); h != nil && flock {
+			h.flock = owner
 			fs.fhs.lockers.add(h)
 		}
+	}
+	for _, l := range state.Locks.All() {
+		restoreFlock(l.Owner, l.Flock)
+	}
+	for _, holder := range state.Holders.All() { // a lost lock ends with the RELEASE too
+		restoreFlock(holder.Owner, holder.Flock)
 	}
 	for _, saved := range state.Owners.All() {
 		if h := fs.fhs.get(saved.Handle); h != nil {

@@ -297,5 +297,11 @@ func TestFailoverAndEviction(t *testing.T) {
 	if _, err := f.Write([]byte("x")); !errors.Is(err, syscall.EIO) {
 		t.Errorf("write through a handle whose lock was lost: %v, want EIO", err)
 	}
+	if err := os.Mkdir(m.path("d/e"), 0o755); !errors.Is(err, syscall.EIO) {
+		t.Errorf("mkdir by the process that lost the lock: %v, want EIO", err)
+	}
+	if err := f.Close(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("close: %v, want EIO", err)
+	}
 	must(t, os.WriteFile(m.path("d/g"), []byte("again"), 0o644))
 }

@@ -78,9 +78,9 @@ func TestEvictedMountWritesBackAndListsTheRest(t *testing.T) {
 		must(t, os.Mkdir(filepath.Join(a, dir), 0o755))
 	}
 	must(t, os.WriteFile(filepath.Join(a, "ours/closed"), []byte(data), 0o644))
-	must(t, os.WriteFile(filepath.Join(a, "theirs", contested), []byte(data), 0o644))
 	locked := openWith(t, a+"/ours/locked", data)
 	must(t, unix.Flock(int(locked.Fd()), unix.LOCK_EX))
+	must(t, os.WriteFile(filepath.Join(a, "theirs", contested), []byte(data), 0o644)) // last: later changes would be lost with it
 
 	pid := server(t, c, a)
 	stopProcess(t, pid)

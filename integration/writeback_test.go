@@ -293,8 +293,7 @@ func TestFullClusterShowsAtFsync(t *testing.T) {
 }
 
 // A mount that is stopped with a full buffer is evicted, and another host changes the file: its data
-// is gone, every file that lost
-// some says so once to each open file, and the others go on.
+// is gone, the open file fails until it is closed, and the others go on.
 func TestEvictedMountSaysWhatItLost(t *testing.T) {
 	c := harness.Up(t, harness.Args("--session-validity", "3s", "--revoke-deadline", "2s"))
 	a, b := c.Mount("--dirty-expire", "1m"), c.Mount()
@@ -330,16 +329,11 @@ func TestEvictedMountSaysWhatItLost(t *testing.T) {
 		})
 	}
 	testkit.Await(t, "the error at fsync", func() bool { return f.Sync() != nil })
-	// The bytes are told once; where the create had not become durable either, its loss is a
-	// second thing to tell.
-	if err := f.Sync(); err != nil {
-		if err = f.Sync(); err != nil {
-			t.Fatalf("a third fsync of the same open file: %v", err)
-		}
-	}
+	expectErrno(t, "a second fsync", f.Sync(), syscall.EIO)
 	_, err = f.Write([]byte("anew"))
-	must(t, err)
-	must(t, f.Sync())
+	expectErrno(t, "a write behind the lost one", err, syscall.EIO)
+	expectErrno(t, "ftruncate", f.Truncate(1), syscall.EIO)
+	must(t, openWith(t, f.Name(), "anew").Sync())
 	must(t, calm.Sync())
 	if log, _ := exec.Command("sh", "-c", "cat "+filepath.Join(c.Dir, "log", "mount-*")).Output(); !strings.Contains(string(log), "/f") || !strings.Contains(string(log), "lost") {
 		t.Errorf("the log of the mount does not name the file that lost data")

@@ -60,6 +60,17 @@ func (r *Rank) DumpSessions() []SessionInfo {
 	return out
 }
 
+// DumpAbsent lists the evicted clients that have no session left, and may still reclaim.
+func (r *Rank) DumpAbsent() (out []SessionInfo) {
+	for _, a := range r.sessions.Absences.Standing() {
+		if r.sessions.Find(a.Instance.Nonce) == nil {
+			out = append(out, SessionInfo{Client: a.Instance.String(), Key: fmt.Sprintf("%x", a.Instance.Nonce), Host: a.Mount,
+				State: "absent", RenewSec: r.env.Wall.Sec - a.Awaited + r.sessions.Times.Autoclose()/1e9})
+		}
+	}
+	return out
+}
+
 // CapInfo is one client's cap on an inode.
 type CapInfo struct {
 	Client   string `json:"client"`

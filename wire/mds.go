@@ -392,7 +392,7 @@ type Request struct {
 }
 
 // Relocked says whether an evicted client has got all its file locks back. A lock may guard any file. So a
-// client that has lost one must not change what others have read since, perhaps under that lock.
+// client that has lost one must not change what the next holder may have read.
 type Relocked uint8
 
 // Values of Relocked.
@@ -400,6 +400,9 @@ const (
 	RelockedUnknown Relocked = iota
 	RelockedAll
 	RelockedNotAll
+	// RelockedByProgram: the client itself gives up what follows a lost lock or a refused change. A rank of
+	// version 0.5.0 treats it like RelockedAll.
+	RelockedByProgram
 )
 
 // WireType implements Message, as do the methods of the same name below.

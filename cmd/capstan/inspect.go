@@ -97,12 +97,14 @@ func sessionsCmd() *cobra.Command {
 		Rank int `json:"rank"`
 	}
 	cmd := &cobra.Command{Use: "sessions", Short: "List client sessions", Args: cobra.NoArgs,
-		Long: "Lists the sessions of every rank. --json lists those of rank 0, one for each client, unless\n--rank or --all is given.",
+		Long: "Lists the sessions of every rank. --json lists those of rank 0, one for each client, unless\n--rank or --all is given.\n\n" +
+			"A client in the state absent was evicted, and may still return with unsynced changes.\n" +
+			"`capstan blocklist add` discards those.",
 		RunE: w.run(func(cmd *cobra.Command, _ []string) error {
 			if w.json && !all && w.num == adminc.AllRanks {
 				w.num = 0
 			}
-			ranks, missing, err := adminc.SurveyRanks[[]mds.SessionInfo](cmd.Context(), w.admin, w.num, "sessions")
+			ranks, missing, err := adminc.SurveyRanks[[]mds.SessionInfo](cmd.Context(), w.admin, w.num, "sessions", "all")
 			if err != nil {
 				return err
 			}

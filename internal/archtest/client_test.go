@@ -6,7 +6,8 @@ import "strings"
 // earlier lines, and reaches the others through an interface or a callback that package client sets.
 var clientComponents = []string{
 	"lock extent timeouts heldlocks ticket pipe",
-	"capstate dirtystate inlinestate delegationstate blockmap dentry pagebase readahead diskcache",
+	"capstate dirtystate inlinestate delegationstate blockmap dentry pagebase readahead diskcache author",
+	"holders",
 	"op",
 	"objio session pace kernelstate",
 	"buffer snapio changestate prefetchstate",

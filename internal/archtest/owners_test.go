@@ -24,7 +24,7 @@ const clientInternal = module + "client/internal/"
 
 // clientValues hold no component's state: whoever has one may fill it in.
 var clientValues = strings.Fields(`
-	buffer.Need buffer.Verdict dentry.Fact dentry.Page extent.Extent extent.Range fileio.WriteFlags
+	author.Author author.Run buffer.Need buffer.Verdict dentry.Fact dentry.Page extent.Extent extent.Range fileio.WriteFlags
 	inode.Attr inode.Entry objio.Request op.Caller reply.Inodes`)
 
 // clientComponentTypes have settings and references to each other, which package client sets.

@@ -72,7 +72,12 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("mirrors", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Mirrors(), nil }))
 	reg.Register("repaired", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Repaired, args) })
 	reg.Register("damaged", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Damaged, args) })
-	reg.Register("sessions", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.DumpSessions(), nil }))
+	reg.Register("sessions", ask(func(r *mds.Rank, args json.RawMessage) (any, error) {
+		if word(args) == "all" {
+			return append(r.DumpSessions(), r.DumpAbsent()...), nil
+		}
+		return r.DumpSessions(), nil
+	}))
 	reg.Register("client-levels", ask(func(*mds.Rank, json.RawMessage) (any, error) { return d.clientLevels(), nil }))
 	reg.Register("client-clocks", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.ClientClocks(), nil }))
 	reg.Register("caps", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpCaps(word(args)) }))

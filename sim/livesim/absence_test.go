@@ -151,7 +151,7 @@ func (s *scene) prepare() {
 	s.operator = s.mount()
 	s.must(errors.Join(s.operator.mkdir("w"), s.operator.mkdir("w/filler")))
 	var err error
-	s.files, err = witness.Write(mountOf{s.writer}, "w")
+	s.files, err = witness.Write(mountOf{s.writer.as(2)}, mountOf{s.writer}, "w")
 	s.must(err)
 	time.Sleep(settleTime)
 	if s.aged {

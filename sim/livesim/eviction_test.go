@@ -39,9 +39,9 @@ func (o outage) mustOpen(u *user, name string) *file {
 	return f
 }
 
-// cutOff cuts the client off while it has buffered data for the file "contested".
+// cutOff cuts the client off while another of its programs has buffered data for the file "contested".
 func (o outage) cutOff() {
-	f := o.mustOpen(o.away, "contested")
+	f := o.mustOpen(o.away.as(99), "contested")
 	o.must(f.fsync())
 	o.away.setCut(true)
 	o.must(errors.Join(f.write(large("mine"), 0), f.close()))
@@ -209,12 +209,12 @@ func TestAsynchronousChangesAreReplayedUnlessTheirFilesWereUsed(t *testing.T) {
 		o.cutOff()
 		o.must(errors.Join(o.away.writeFile("d/new", large("new")), o.away.mkdir("d/sub"), o.away.writeFile("d/sub/f", []byte("f")),
 			o.away.writeFile("d/tmp", []byte("new a")), o.away.rename("d/tmp", "d/a"), o.away.remove("d/b"),
-			o.away.remove("d/c"), o.away.writeFile("d/tmp", []byte("new d")), o.away.rename("d/tmp", "d/d"),
+			o.away.as(2).remove("d/c"), o.away.as(3).writeFile("d/tmp", []byte("new d")), o.away.as(3).rename("d/tmp", "d/d"),
 			o.away.writeFile("d/taken", []byte("ours"))))
 		o.evict()
 		o.must(errors.Join(o.peer.writeFile("d/c", []byte("peer")), o.peer.writeFile("d/d", []byte("peer")),
 			o.peer.writeFile("d/taken", []byte("peer"))))
-		o.comeBack("unlink /d/c", "rename /d/tmp", "create /d/taken")
+		o.comeBack("unlink /d/c", "rename /d/tmp", "create /d/taken", "data /d/taken")
 		for name, want := range map[string][]byte{"new": large("new"), "sub/f": []byte("f"), "a": []byte("new a"), "b": nil,
 			"c": []byte("peer"), "d": []byte("peer"), "tmp": []byte("new d"), "taken": []byte("peer")} {
 			o.peer.expect("d/"+name, want)

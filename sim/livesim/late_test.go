@@ -55,8 +55,8 @@ func claimsFollow(o outage, late bool, then func(outage)) {
 	time.Sleep(3 * time.Second)
 	o.delegate("d")
 	files := map[string]*file{}
-	for _, name := range []string{"kept", "changed", "locked", "taken", "shared"} {
-		files[name] = o.mustOpen(o.away, "d/"+name)
+	for i, name := range []string{"kept", "changed", "locked", "taken", "shared"} {
+		files[name] = o.mustOpen(o.away.as(uint32(2+i)), "d/"+name)
 	}
 	o.must(errors.Join(files["locked"].flock(wire.LockWrite, false), files["taken"].flock(wire.LockWrite, false),
 		files["shared"].flock(wire.LockRead, false), o.away.sync()))
@@ -145,7 +145,7 @@ func TestRankRetiresWhileItsClientIsAway(t *testing.T) {
 // The next holder of a lock must not see the files that it guards change.
 func TestLostLockGuardsWhatItsNextHolderHasRead(t *testing.T) {
 	duringOutage(t, func(o outage) {
-		guarded, other := o.mustOpen(o.away, "guarded"), o.mustOpen(o.away, "other")
+		guarded, other := o.mustOpen(o.away, "guarded"), o.mustOpen(o.away.as(2), "other")
 		o.must(o.mustOpen(o.away, "lock").flock(wire.LockWrite, false))
 		o.cutOff()
 		o.must(errors.Join(guarded.write(large("late"), 0), other.write(large("other"), 0)))

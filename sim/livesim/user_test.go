@@ -22,9 +22,10 @@ const patience = 8 * time.Minute
 // user is a client with calls by path. Like a kernel with ample memory, it forgets no inode.
 type user struct {
 	*client.Client
-	c    *cluster
-	host string
-	mons *monc.Client
+	c       *cluster
+	host    string
+	mons    *monc.Client
+	program uint32 // the PID of its calls
 }
 
 func (c *cluster) clientConfig(host string, mons *monc.Client) client.Config {
@@ -38,7 +39,7 @@ func (c *cluster) clientConfig(host string, mons *monc.Client) client.Config {
 }
 
 func (c *cluster) mount() *user {
-	u := &user{c: c, host: fmt.Sprintf("client.%d", len(c.clients))}
+	u := &user{c: c, program: 1, host: fmt.Sprintf("client.%d", len(c.clients))}
 	u.mons = c.dialMonitors(u.host)
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	defer cancel()
@@ -62,11 +63,25 @@ func (u *user) kill() {
 
 func (u *user) setCut(cut bool) { u.c.net.setCut(u.host, cut) }
 
-// call runs op as root, for at most patience.
+// call runs op as root and as program 1, for at most patience.
 func call(op func(*client.Caller) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	return op(&client.Caller{Cancel: ctx.Done()})
+	return op(&client.Caller{PID: 1, Cancel: ctx.Done()})
+}
+
+// as returns the same client for another program.
+func (u *user) as(program uint32) *user {
+	other := *u
+	other.program = program
+	return &other
+}
+
+func (u *user) call(op func(*client.Caller) error) error {
+	return call(func(k *client.Caller) error {
+		k.PID = u.program
+		return op(k)
+	})
 }
 
 func (u *user) sync() error {
@@ -92,7 +107,7 @@ func (u *user) resolve(k *client.Caller, name string) (wire.Ino, error) {
 
 // inDir runs op on the directory and the last component of name.
 func (u *user) inDir(verb, name string, op func(k *client.Caller, dir wire.Ino, base string) error) error {
-	err := call(func(k *client.Caller) error {
+	err := u.call(func(k *client.Caller) error {
 		dir, err := u.resolve(k, path.Dir(name))
 		if err != nil {
 			return err
@@ -173,14 +188,14 @@ type file struct {
 }
 
 func (f *file) write(data []byte, off uint64) error {
-	return call(func(k *client.Caller) error {
+	return f.u.call(func(k *client.Caller) error {
 		_, err := f.u.Write(k, f.File, data, off, client.WriteFlags{})
 		return err
 	})
 }
 
 func (f *file) read() (data []byte, err error) {
-	err = call(func(k *client.Caller) error {
+	err = f.u.call(func(k *client.Caller) error {
 		f.Direct = true
 		data, err = f.u.Read(k, f.File, 0, 1<<20)
 		return err
@@ -189,18 +204,18 @@ func (f *file) read() (data []byte, err error) {
 }
 
 func (f *file) fsync() error {
-	return call(func(k *client.Caller) error { return f.u.Fsync(k, f.File) })
+	return f.u.call(func(k *client.Caller) error { return f.u.Fsync(k, f.File) })
 }
 
 func (f *file) flock(typ wire.LockType, wait bool) error {
 	l := wire.FileLock{Type: typ, Flock: true, Wait: wait, Owner: 1, End: client.EndOfFile}
-	return call(func(k *client.Caller) error { return f.u.Setlk(k, f.File, l) })
+	return f.u.call(func(k *client.Caller) error { return f.u.Setlk(k, f.File, l) })
 }
 
 // lockByte takes or drops an fcntl lock, without waiting.
 func (f *file) lockByte(typ wire.LockType, at uint64) error {
 	l := wire.FileLock{Type: typ, Owner: 2, Start: at, End: at}
-	return call(func(k *client.Caller) error { return f.u.Setlk(k, f.File, l) })
+	return f.u.call(func(k *client.Caller) error { return f.u.Setlk(k, f.File, l) })
 }
 
 func (f *file) close() error {

@@ -53,6 +53,9 @@ func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 		}
 		lacking := p.undelegated()
 		if lacking == nil {
+			if err := o.Admit(); err != nil {
+				return nil, err
+			}
 			cl, full := m.start(o, r, &p)
 			if cl != nil {
 				return cl, nil
@@ -90,7 +93,7 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 	if creates {
 		p.in = m.Inodes.Blank(o)
 	}
-	cl = m.Requests.New(r)
+	cl = m.Requests.Completed(o, r)
 	cl.Async, cl.Awaits = true, [...]*inode.Inode{p.dir, p.newDir, p.in, p.replaced}
 	rank := m.lockRank(s)
 	if full = s.AsyncFull(); full != nil || creates && !m.number(rank, p.in) {

@@ -137,7 +137,7 @@ func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*i
 			return nil, err
 		}
 	}
-	return f.NewHandle(in, mode), nil
+	return f.NewHandle(in, mode).OpenedBy(o), nil
 }
 
 // Release closes a handle. It waits for nothing: close promises no more than write did.
@@ -148,6 +148,9 @@ func (f *Files) Release(h *inode.Handle) {
 	}
 	if h.Write && in.Use.Opens().Write == 0 {
 		in.Blocks.KeepTotalOnly()
+	}
+	if !in.Use.Opens().Any() && in.Locks.Empty() {
+		in.Holders.CloseAll()
 	}
 	h.Close()
 	f.Kernel.Closed(in)

@@ -55,6 +55,9 @@ func (f *Files) grow(o *op.Op, in *inode.Inode, size uint64) error {
 	if err != nil {
 		return err
 	}
+	if err := in.AdmitAttrs(o, size); err != nil {
+		return err
+	}
 	in.Blocks.Forget()
 	in.Wrote(end)
 	in.SaveSetAttrs()
@@ -68,6 +71,9 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 	}
 	defer f.Atimes.Carry(in, r.Set)
 	if f.truncateWay(in, r, resizeInCache) == resizeInCache {
+		if err := in.AdmitAttrs(o, r.Attr.Size); err != nil {
+			return nil, err
+		}
 		if r.Attr.Size < in.Attr.Size {
 			f.Data.Truncate(in, r.Attr.Size)
 		}
@@ -207,6 +213,14 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 		_, err = f.Caps.AdmitWrite(o, h, r.Off, r.Len(), false)
 	}
 	if err != nil {
+		return err
+	}
+	newSize := in.Attr.Size
+	if grows {
+		newSize = max(newSize, r.End)
+	}
+	o.Through(h)
+	if err := in.AdmitAttrs(o, newSize); err != nil {
 		return err
 	}
 	in.Use.BeginWrite()

@@ -2,6 +2,7 @@ package fileio
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -29,7 +30,8 @@ type WriteFlags struct {
 // Write writes under Fb into the buffer, and otherwise to every in-sync replica.
 func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
 	in, who := h.Inode, usage.ActorOf(o)
-	err := usable(h)
+	o.Through(h)
+	err := cmp.Or(h.Writable(), usable(h))
 	if err == nil {
 		err = f.permitWrite(o, h, fl)
 	}
@@ -38,6 +40,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	}
 	if fl.FromMmap {
 		who = usage.Actor{UID: in.Attr.UID, PID: o.PID} // the kernel writes such pages for nobody
+		o.ActFor(h.Opener())
 	} else if fl.Append {
 		h.BecomeAppending()
 		for !in.Use.BeginAppend() {
@@ -163,6 +166,11 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		f.Data.Cancel(room)
 		return false, f.Data.AwaitProgress(o, in)
 	}
+	o.Through(h)
+	if err := in.AdmitData(o, r); err != nil {
+		f.Data.Cancel(room)
+		return false, err
+	}
 	f.announceOverwrite(in, r)
 	in.Use.NoteWrite(f.Env.Now())
 	if !appends && f.Data.Budget.Max > 0 && in.Use.Stride.Wrote(r, buffers) {
@@ -243,6 +251,9 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 		switch room, ok, admitErr := f.Data.Admit(o, in, r); {
 		case !ok:
 			err = admitErr
+		case !f.AdmitPages(o, in, r):
+			f.Data.Cancel(room)
+			return op.ErrLost
 		case room.Granted && f.Data.MayBuffer(in) && r.End <= in.Cap.MaxSize():
 			f.Data.Accept(in, data, off, room)
 			return nil
@@ -259,6 +270,15 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 		}
 	}
 	return err
+}
+
+// AdmitPages is Inode.AdmitData for a write-back. A refusal is a loss, since the stores have succeeded.
+func (f *Files) AdmitPages(o *op.Op, in *inode.Inode, r extent.Range) bool {
+	err := in.AdmitData(o, r)
+	if err != nil {
+		f.Data.Losses.Writes(in, in.Path(), r.Len(), err)
+	}
+	return err == nil
 }
 
 // StoredPages records the time of a write-back that has reached the OSDs.

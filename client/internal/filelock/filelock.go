@@ -55,6 +55,9 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 		switch granted := cl.Reply.Errno == 0; {
 		case in != nil && granted:
 			lk.Ticket = cl.Reply.Lock.Ticket
+			if version == in.Locks.Version() { // no later unlock is on its way
+				in.Holders.ConfirmRelease()
+			}
 			in.Locks.Grant(in.LockMirror(), lk)
 		case in != nil && !lk.Flock && version == in.Locks.Version():
 			for _, had := range weakened { // refused: the owner has what it had
@@ -83,6 +86,8 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 	if err := l.order(o, in.Ino, lk); err != nil || h.Lost() != nil {
 		return cmp.Or(err, op.ErrLost)
 	}
+	l.noteRelease(in, lk)
+	noteHolder(o, h, lk)
 	if l.setLocally(in, lk) {
 		return nil
 	}
@@ -147,6 +152,7 @@ func (l *Locks) Get(o *op.Op, in *inode.Inode, lk wire.FileLock) (wire.FileLock,
 
 // Unlock sends an unlock for which no request of the kernel waits. in may be nil.
 func (l *Locks) Unlock(ino wire.Ino, in *inode.Inode, lk wire.FileLock) {
+	l.noteRelease(in, lk)
 	if in != nil && l.setLocally(in, lk) {
 		return
 	}

@@ -13,6 +13,7 @@ type Errors struct {
 	last      error
 	reported  bool
 	locksLost uint64
+	dataLost  uint64 // like locksLost
 }
 
 // Fail notes that something written is gone for good.
@@ -42,13 +43,20 @@ func (e *Errors) LocksLost() uint64 { return e.locksLost }
 // LoseLocks makes the files fail that were opened before that life.
 func (e *Errors) LoseLocks(life uint64) { e.locksLost = life }
 
+// LoseData makes changes fail through the files that were opened before that life.
+func (e *Errors) LoseData(life uint64) { e.dataLost = life }
+
 func (e *Errors) save(r *mountstate.Inode) {
 	errno, _ := e.last.(syscall.Errno)
-	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), e.reported, e.seq, e.locksLost
+	r.Errno, r.ErrorReported, r.Errors = uint32(errno), e.reported, e.seq
+	r.LocksLost, r.OnlyData = max(e.locksLost, e.dataLost), e.dataLost > 0 && e.locksLost == 0
 }
 
 func (e *Errors) restore(r *mountstate.Inode) {
 	*e = Errors{seq: r.Errors, last: op.ErrLost, reported: r.ErrorReported, locksLost: r.LocksLost}
+	if r.OnlyData {
+		e.locksLost, e.dataLost = 0, r.LocksLost
+	}
 	if r.Errno != 0 {
 		e.last = syscall.Errno(r.Errno)
 	}

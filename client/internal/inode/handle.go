@@ -1,6 +1,7 @@
 package inode
 
 import (
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -21,6 +22,7 @@ type Handle struct {
 	Cursor              dentry.Cursor
 	Stream              readahead.Stream
 
+	opener     author.Author
 	errorsSeen uint64
 	saved      *mountstate.File
 }
@@ -83,11 +85,28 @@ func (h *Handle) Lost() error {
 	return nil
 }
 
+// Writable implements op.OpenFile. Further writes would leave a gap where the lost ones were.
+func (h *Handle) Writable() error {
+	if h.Write && h.Life < h.Inode.Errors.dataLost {
+		return op.ErrLost
+	}
+	return h.Lost()
+}
+
+// OpenedBy records the caller of the open, and returns h.
+func (h *Handle) OpenedBy(o *op.Op) *Handle {
+	h.opener = op.AuthorOf(&o.Caller)
+	return h
+}
+
+// Opener returns that caller.
+func (h *Handle) Opener() author.Author { return h.opener }
+
 // TakeError returns the loss that h has not reported yet.
 func (h *Handle) TakeError() error {
 	e := &h.Inode.Errors
 	if h.errorsSeen >= e.seq {
-		return h.Lost()
+		return h.Writable()
 	}
 	h.errorsSeen = e.seq
 	e.Report()
@@ -101,7 +120,7 @@ func (h *Handle) TakeError() error {
 // Save mirrors the handle for a successor process under the kernel's number, until Close.
 func (h *Handle) Save(state *mountstate.State, number uint64, direct bool) {
 	h.saved = state.Files.Add(mountstate.File{Handle: number, Ino: h.Inode.Ino, Life: h.Life, ErrorsSeen: h.errorsSeen,
-		Read: h.Read, Write: h.Write, Append: h.Append, Direct: direct})
+		Read: h.Read, Write: h.Write, Append: h.Append, Direct: direct, Opener: h.opener.Thread})
 	h.saved.Name.Set(h.Inode.Location().Name)
 }
 
@@ -113,6 +132,7 @@ func (h *Handle) SaveDirectory() { h.saved.ErrorsSeen = uint64(h.Inode.Location(
 func (h *Handle) Restore(saved *mountstate.File) {
 	h.saved = saved
 	h.Life, h.errorsSeen, h.Direct = saved.Life, saved.ErrorsSeen, saved.Direct
+	h.opener = author.Author{UID: author.AnyUser, Thread: saved.Opener}
 }
 
 // RestoreInSnapshot is Restore for a file in a snapshot, whose handles are all alike.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/blockmap"
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
@@ -17,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/dirtystate"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/kernelstate"
 	"github.com/capstan-fs/capstan/client/internal/lock"
@@ -64,6 +66,7 @@ type Inode struct {
 	Guess   prefetchstate.Guess
 	Quota   Quota
 	Locks   heldlocks.Set
+	Holders *holders.File // nil until a lock is asked for
 	Errors  Errors
 	Dir     *Dir // nil until something is known of its entries
 
@@ -82,6 +85,7 @@ type Inode struct {
 	fresh        wire.AttrMask // groups that are current while their cap is issued
 	attrsSet     bool          // times or size were changed under Fx, which no size recovery would find
 	linksInDoubt bool
+	writes       *author.Writes // nil until it is written
 
 	table    *Table
 	lock     lock.Inode

@@ -214,6 +214,9 @@ func (c *Cache) writeChanges(o *op.Op, in *inode.Inode, off uint64, s objio.Span
 			return err
 		}
 	}
+	if !c.files.AdmitPages(o, in, r) {
+		return op.ErrLost
+	}
 	life := c.inodes.Sessions.Life
 	err = storeChanges(s, changes, func(ops ...wire.ObjOp) ([]wire.ObjResult, error) {
 		res, err := c.files.CallObjects(o, in, []uint64{s.Index}, func(uint64) []wire.ObjOp { return ops })

@@ -64,7 +64,11 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 	case err != nil:
 	case set&wire.SetSize != 0 && in.IsFile():
 		cl, err = n.Files.Resize(o, in, r)
-	case set&wire.SetTimes != 0 && permission.MaySetTimes(o, in) && setTimes(in, set, to):
+	case set&wire.SetTimes != 0 && permission.MaySetTimes(o, in) && setsTimesLocally(in, set):
+		if err := in.AdmitAttrs(o, in.Attr.Size); err != nil {
+			return inode.Attr{}, err
+		}
+		in.SetTimesLocally(set, to, wire.TimeOf(time.Now()))
 		n.Atimes.Carry(in, set)
 	default:
 		if set&wire.SetTimes != 0 { // the mtime of earlier writes would overwrite the new one
@@ -91,15 +95,11 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 	return in.ShowOnce(), nil
 }
 
-// setTimes changes mtime and atime under Fx, where nobody else can look, and reports whether it could.
+// setsTimesLocally reports whether mtime and atime can change under Fx, where nobody else can look.
 // So a copy that sets the times after writing costs no request, and its data stays buffered.
-func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
-	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking() || in.Use.Writes() > 0 ||
-		!in.Knows(wire.MaskFile) || !in.Cap.Issued().Has(caps.FileExcl|caps.FileWr) {
-		return false
-	}
-	in.SetTimesLocally(set, to, wire.TimeOf(time.Now()))
-	return true
+func setsTimesLocally(in *inode.Inode, set wire.SetMask) bool {
+	return set&^(wire.SetTimes|wire.SetCtime) == 0 && in.IsFile() && !in.Cap.Revoking() && in.Use.Writes() == 0 &&
+		in.Knows(wire.MaskFile) && in.Cap.Issued().Has(caps.FileExcl|caps.FileWr)
 }
 
 // SetFlags replaces the flags of chattr(1).

@@ -123,6 +123,7 @@ func (n *Namespace) Remove(o *op.Op, dir, newDir *inode.Inode, r wire.Request) e
 }
 
 func (n *Namespace) remove(o *op.Op, dir, newDir *inode.Inode, r *wire.Request) error {
+	o.Removing()
 	return n.change(o, dir, newDir, r, func(_ *request.Call, err error) error {
 		if errors.Is(err, permission.ErrUnexpected) && r.Expect != nil && r.Expect.OneRank {
 			n.Kernel.Expire(o, dir, timeouts.Only(r.Name)) // the next attempt then needs no condition
@@ -192,7 +193,7 @@ func (n *Namespace) Create(o *op.Op, dir *inode.Inode, r wire.Request) (e inode.
 				return opening
 			}
 			if e, err = n.Entry(o, cl.Target); err == nil && opening == nil {
-				h = n.Files.NewHandle(cl.Target, mode)
+				h = n.Files.NewHandle(cl.Target, mode).OpenedBy(o)
 			}
 			return cmp.Or(err, opening)
 		})

@@ -14,6 +14,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
@@ -44,7 +46,15 @@ type Env struct {
 	BeforeWait  func(Reason) // runs with the locks
 	AfterUnlock func()       // sends what was queued under them
 
+	Holders holders.Registry
+
 	mount lock.Mount
+
+	order    atomic.Uint64
+	reclaims uint64      // that have ended
+	cutBy    uint64      // the last of them that has lost something
+	cuts     author.Cuts // what that one has lost
+	walkers  walkers     // at its end
 
 	// SlowExpiries counts the expiries of names that may be waiting for a call in their directory.
 	SlowExpiries atomic.Int32
@@ -66,6 +76,8 @@ type Op struct {
 	Background bool // no caller waits for it, so Waits keeps no durations
 	env        *Env
 	waiting    waiter
+	intent     Intent
+	attributed bool // intent has its author
 }
 
 var spare = sync.Pool{New: func() any { return new(Op) }}
@@ -83,6 +95,7 @@ func (e *Env) begin(k *Caller, exclusive bool) *Op {
 		o.Caller = *k
 	}
 	o.Acquire(&e.mount, exclusive)
+	o.intent = Intent{pid: o.PID, reclaims: e.reclaims}
 	return o
 }
 
@@ -91,6 +104,7 @@ func (o *Op) End() {
 	env := o.env
 	o.Suspend()
 	o.Caller, o.env, o.Background = Caller{}, nil, false
+	o.intent, o.attributed = Intent{}, false
 	spare.Put(o)
 	env.AfterUnlock()
 }

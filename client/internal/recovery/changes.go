@@ -95,20 +95,20 @@ func (r *reclaim) strandChange(cl *request.Call, acknowledged bool) *strandedCha
 	return ch
 }
 
-// repeatChanges repeats the acknowledged requests that did not take effect.
-func (r *reclaim) repeatChanges(o *op.Op) {
-	r.lostNames = map[entryName]bool{}
-	for _, ch := range r.changes {
-		if !ch.pending() || r.over() || r.repeat(o, ch) == nil || r.over() {
-			continue
-		}
-		for _, name := range ch.names() {
-			r.lostNames[name] = true
-		}
-		if f := r.files[ch.inodes[2]]; f != nil && f.unlocked {
-			r.lostLocks = true // with the file that they were on
-		}
+// loseChange gives up a request, and the later changes of its program.
+func (r *reclaim) loseChange(ch *strandedChange) {
+	for _, name := range ch.names() {
+		r.lostNames[name] = true
 	}
+	by, at := ch.call.Author()
+	r.cut(by, at)
+}
+
+// removes reports whether the request deletes or replaces what lies at a place.
+func (ch *strandedChange) removes(at inode.Location) bool {
+	names := ch.names()
+	code := ch.call.Req.Op
+	return (code == wire.OpUnlink || code == wire.OpRename) && names[len(names)-1] == entryName{at.Parent, at.Name}
 }
 
 // repeat sends a request again. The rank refuses it if it would affect what another client has changed.
@@ -125,7 +125,7 @@ func (r *reclaim) repeat(o *op.Op, ch *strandedChange) error {
 	case slices.ContainsFunc(ch.names(), func(name entryName) bool { return r.lostNames[name] }):
 		return op.ErrLost // the name may lead to another inode than it did
 	}
-	if replacer != nil && !r.stored(o, replacer) {
+	if replacer != nil && !r.stored(o, replacer, ch) {
 		return op.ErrLost
 	}
 	ch.repetition = r.newCall(&req, func(m *wire.Reply) {
@@ -149,7 +149,14 @@ func (ch *strandedChange) expectation() *wire.Expect {
 	return nil
 }
 
-// stored restores the data of a file that is about to replace another, and reports whether it is whole.
-func (r *reclaim) stored(o *op.Op, in *inode.Inode) bool {
-	return r.restore(o, r.files[in]) && r.Data.Settle(o, in) == nil && !r.over() && r.Data.Losses.TakeUnreported(o, in.Ino) == nil
+// stored reports whether a file that is about to replace another has all that was written before the rename.
+func (r *reclaim) stored(o *op.Op, in *inode.Inode, rename *strandedChange) bool {
+	if f := r.files[in]; f != nil {
+		r.restore(o, f)
+		_, at := rename.call.Author()
+		if f.lost || f.restored < len(f.runs) && f.runs[f.restored].At < at {
+			return false
+		}
+	}
+	return !r.over() && r.Data.Settle(o, in) == nil && !r.over() && r.Data.Losses.TakeUnreported(o, in.Ino) == nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
@@ -29,7 +30,10 @@ type reclaim struct {
 	files     map[*inode.Inode]*strandedFile
 	changes   []*strandedChange // in the order of each session
 	postponed []*request.Call   // to be started at the end
-	lostLocks bool
+	releases  []release
+	cuts      author.Cuts
+	spreadDue bool // a cut is newer than the last spreadCuts
+	processes *author.Processes
 	lostNames map[entryName]bool // that a lost change has named
 	missed    map[string]bool    // paths for which a snapshot has been reported
 }
@@ -45,7 +49,7 @@ type evictedSession struct {
 // finished. Without inherit it is lost.
 func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	next := &reclaim{Recovery: r, ranks: map[*session.Session]*evictedSession{}, files: map[*inode.Inode]*strandedFile{},
-		missed: map[string]bool{}}
+		missed: map[string]bool{}, cuts: author.Cuts{}, lostNames: map[entryName]bool{}}
 	if old := r.reclaim; old != nil && inherit {
 		old.takeFlushes(false)
 		*next = *old
@@ -53,7 +57,9 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	} else if old != nil {
 		old.end(o)
 		next.postponed = old.postponed
+		next.cuts = old.cuts
 	}
+	next.processes = &author.Processes{}
 	next.forgotten = make(chan struct{})
 	next.postpone(r.Sessions.TakeHeld()...)
 	r.reclaim = next
@@ -64,6 +70,7 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	}
 	for in := range r.Inodes.All {
 		next.strand(in)
+		next.takeRelease(in)
 	}
 	for _, s := range r.Sessions.All() {
 		next.takeRequests(o, s)
@@ -111,14 +118,13 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 		return
 	}
 	r.takeFlushes(true)
-	r.restoreLocks(o)
-	r.repeatChanges(o)
-	r.eachFile(o, func(o *op.Op, f *strandedFile) { r.restore(o, f) })
+	r.replay(o)
 	if r.over() {
 		return
 	}
 	r.end(o)
 	r.reclaim = nil
+	r.Env.Reclaimed(r.cuts)
 	for _, cl := range r.Sessions.EndReclaim() {
 		r.postponed = append(r.postponed, request.Of(cl))
 	}
@@ -135,6 +141,9 @@ func (r *reclaim) awaitRanks(o *op.Op) {
 	}
 	for _, ch := range r.changes {
 		needed[ch.rank] = true
+	}
+	for _, x := range r.releases {
+		needed[x.rank] = true
 	}
 	for s, rank := range r.ranks {
 		for (needed[rank] || len(rank.flushes) > 0) && !rank.answered && !r.over() && !op.Fired(r.Env.Closed) {
@@ -173,13 +182,10 @@ func (r *reclaim) takeFlushes(all bool) {
 // newCall makes a request of the reclaim itself. If it succeeds, then runs before any later message is
 // handled. then may be nil.
 func (r *reclaim) newCall(req *wire.Request, then func(*wire.Reply)) *request.Call {
-	req.Relocked = wire.RelockedAll
-	if r.lostLocks {
-		req.Relocked = wire.RelockedNotAll
-	}
+	req.Relocked = wire.RelockedByProgram
 	cl := r.Requests.New(req)
 	cl.Abandoned = true
-	if req.Op == wire.OpSetlk {
+	if req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock {
 		cl = r.Locks.NewCall(req, nil)
 	}
 	record := cl.OnReply
@@ -219,32 +225,15 @@ func (r *reclaim) noteSnapshot(m *wire.Reply, path string, uid uint32) {
 	r.Env.Log.Warn().Err(cause).Str("file", path).Msg("a snapshot is incomplete")
 }
 
-// restoreLocks comes first, because a lost lock limits what else may be restored. It leaves out the files
-// that have yet to be created again.
-func (r *reclaim) restoreLocks(o *op.Op) {
-	unborn := map[wire.Ino]bool{}
-	for _, ch := range r.changes {
-		if req := ch.call.Req; ch.pending() && session.MakesFile(req.Op) {
-			unborn[req.GivenIno] = true
-		}
-	}
-	r.eachFile(o, func(o *op.Op, f *strandedFile) {
-		if f.unlocked && !unborn[f.in.Ino] && !r.over() && r.relock(o, f) != nil && !r.over() {
-			r.lose(f)
-		}
-	})
-}
-
-// eachFile visits several files at a time.
-func (r *reclaim) eachFile(o *op.Op, visit func(*op.Op, *strandedFile)) {
+// eachFile visits several files at a time, until the reclaim is over.
+func (r *reclaim) eachFile(o *op.Op, queue []*strandedFile, visit func(*op.Op, *strandedFile)) {
 	const parallel = 32
-	queue := slices.Collect(maps.Values(r.files))
 	var wg sync.WaitGroup
 	for range min(parallel, len(queue)) {
 		wg.Go(func() {
 			o := r.Env.BeginExclusive(&op.Caller{Op: "reclaim"})
 			defer o.End()
-			for len(queue) > 0 {
+			for len(queue) > 0 && !r.over() {
 				f := queue[0]
 				queue = queue[1:]
 				visit(o, f)
@@ -269,6 +258,11 @@ func (r *reclaim) end(o *op.Op) {
 		switch cl := ch.call; {
 		case ch.pending():
 			r.Replies.Lost(o, cl.Req, ch.path, op.ErrLost)
+			r.loseChange(ch)
+			if in := r.Inodes.Get(cl.Req.Ino); in != nil && cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0 {
+				in.Errors.LoseData(r.life)
+				in.Save()
+			}
 		case ch.acknowledged:
 		case ch.applied(): // this stands in for the lost reply
 			m := &wire.Reply{Tid: cl.Req.Tid}
@@ -276,7 +270,7 @@ func (r *reclaim) end(o *op.Op) {
 				m.Far = &wire.Far{Ino: ch.rank.applied[ch.tid], Rank: cl.Session.Rank, Type: delegation.CreatedType(cl.Req)}
 			}
 			r.Replies.Complete(o, cl, m)
-		case ch.rank.inherited && !r.lostLocks && (cl.Req.Op != wire.OpRename || !emptied[ch.path]):
+		case ch.rank.inherited && (cl.Req.Op != wire.OpRename || !emptied[ch.path]):
 			again = append(again, cl)
 		default:
 			cl.Fail(op.ErrLost)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -23,11 +24,17 @@ type strandedFile struct {
 	rank    *evictedSession // that had its caps
 	path    string
 	deleted bool // and closed: nobody misses its data
+	// discarded: a deletion by this client has taken effect, so no later change relies on the data.
+	discarded bool
 
 	data              extent.List // by offset in the file; later ones are newer
 	attr              wire.Attr
 	set               wire.SetMask // of attr, what the rank has not got
 	truncSeq, timeSeq uint32
+
+	runs     []author.Run // that have left data or attr
+	due      int          // so many of them precede every loss
+	restored int          // and so many are in the buffer again
 
 	unstored    bool // data or set are still to be written back, or a write was in flight
 	recoverable bool // no loss is to be reported: the rank finds the size in the objects
@@ -49,6 +56,7 @@ func (r *reclaim) strand(in *inode.Inode) {
 		return
 	case f == nil:
 		f = &strandedFile{in: in, path: in.Path(), deleted: in.Attr.Nlink == 0 && !in.Used()}
+		f.discarded = f.deleted
 		r.files[in] = f
 		in.Stranded = true
 		in.Ref()
@@ -56,13 +64,17 @@ func (r *reclaim) strand(in *inode.Inode) {
 	case changed && !f.unstored: // an earlier reclaim has put its data back
 		f.rank = r.ranks[in.At]
 		f.data = in.Buffer.All()
+		f.runs = in.Runs()
 		f.attr, f.set = in.Attr, in.Dirty.Mask()
 		f.truncSeq, f.timeSeq = in.TruncSeq, in.TimeSeq
 		f.unstored = unstored || baseless
 		f.recoverable = !unstored
 		f.baseless = baseless
 		r.Data.Drop(in)
+	case f.restored > 0: // it has put a part back, which f still has
+		r.Data.Drop(in)
 	}
+	f.due, f.restored = 0, 0
 	f.unlinked = unlinked
 	f.unlocked = !in.Locks.Empty()
 }
@@ -84,25 +96,18 @@ func (f *strandedFile) retake(e *session.Entry, rank *evictedSession) {
 	}
 }
 
-// restore gets the locks back and then the right to write. It reports whether nothing is lost.
-func (r *reclaim) restore(o *op.Op, f *strandedFile) bool {
-	if f == nil {
-		return true
-	}
+// restore gets the locks back, and then writes what is due.
+func (r *reclaim) restore(o *op.Op, f *strandedFile) {
 	var err error
 	if f.unlocked && !r.over() {
 		err = r.relock(o, f)
 	}
-	if err == nil && (f.unstored || f.unlinked) {
+	if err == nil && (f.hasDue() || f.unlinked) {
 		err = r.reopen(o, f)
 	}
-	if r.over() {
-		return false // the next reclaim goes on with it
-	}
-	if err != nil {
+	if err != nil && !r.over() { // else the next reclaim goes on with it
 		r.lose(f)
 	}
-	return !f.lost
 }
 
 func (r *reclaim) relock(o *op.Op, f *strandedFile) error {
@@ -120,47 +125,63 @@ func (r *reclaim) relock(o *op.Op, f *strandedFile) error {
 
 var errNoBuffering = errors.New("the rank does not grant Fb")
 
+// refresh gets a cap. The reply waits for the size recovery, which would overwrite the mtime.
+func (r *reclaim) refresh(o *op.Op, f *strandedFile) error {
+	in := f.in
+	err := r.ask(o, f.rank, r.newCall(&wire.Request{Op: wire.OpGetattr, Ino: in.Ino, Mask: inode.StatMask}, nil))
+	f.deleted = f.deleted || (errors.Is(err, syscall.ESTALE) || err == nil && in.Attr.Nlink == 0) && !in.Used()
+	return err
+}
+
+// claim asks for the right to write, which the rank refuses if another client has changed the file.
+func (r *reclaim) claim(o *op.Op, f *strandedFile, then func(*wire.Reply)) error {
+	open := &wire.Request{Op: wire.OpOpen, Flags: wire.ReqReclaim, Ino: f.in.Ino, Want: capstate.WantWrite | caps.FileExcl,
+		Attr: wire.SetAttr{Size: f.attr.Size}}
+	defer f.in.Activate()
+	return r.ask(o, f.rank, r.newCall(open, then))
+}
+
 // reopen needs Fb. Only then does another client that opens the file wait for the old data. Beside
 // readers it gets Fb by asking for a turn, as an appender does.
 func (r *reclaim) reopen(o *op.Op, f *strandedFile) error {
 	const tries, pause = 50, 20 * time.Millisecond
 	in := f.in
-	// The reply waits for the size recovery, which would overwrite the mtime.
-	err := r.ask(o, f.rank, r.newCall(&wire.Request{Op: wire.OpGetattr, Ino: in.Ino, Mask: inode.StatMask}, nil))
-	if !f.unstored {
+	if err := r.refresh(o, f); err != nil || !f.hasDue() {
 		return err
 	}
-	f.deleted = f.deleted || (errors.Is(err, syscall.ESTALE) || err == nil && in.Attr.Nlink == 0) && !in.Used()
-	for try := 0; err == nil && try < tries; try++ {
-		open := &wire.Request{Op: wire.OpOpen, Flags: wire.ReqReclaim, Ino: in.Ino, Want: capstate.WantWrite | caps.FileExcl,
-			Attr: wire.SetAttr{Size: f.attr.Size}}
-		err = r.ask(o, f.rank, r.newCall(open, func(m *wire.Reply) {
+	for range tries {
+		err := r.claim(o, f, func(m *wire.Reply) {
 			if in.Cap.Issued().Has(caps.FileWr|caps.FileBuffer) && !in.Cap.Revoking() && in.TruncSeq == f.truncSeq {
 				if len(f.data) > 0 && !f.deleted {
 					r.noteSnapshot(m, f.path, in.Attr.UID)
 				}
 				r.rebuffer(f)
 			}
-		}))
-		in.Activate()
-		if err != nil || !f.unstored {
+		})
+		if err != nil || !f.hasDue() {
 			return err
 		}
 		o.Unlocked(func() { time.Sleep(pause) })
 	}
-	return cmp.Or(err, errNoBuffering)
+	return errNoBuffering
 }
 
 func (r *reclaim) rebuffer(f *strandedFile) {
-	in := f.in
-	for _, e := range f.data {
+	in, attr := f.in, f.attr
+	for _, e := range f.dataOf(f.restored, f.due) {
 		r.Data.Put(in, e.Data, e.Off)
 	}
-	f.data, f.unstored = nil, false
-	if f.baseless && in.Mapping.HasBaseless() {
-		in.Mapping.NoteBaseless()
+	f.restored = f.due
+	if f.restored < len(f.runs) {
+		largest := slices.MaxFunc(f.runs[:f.restored], func(a, b author.Run) int { return cmp.Compare(a.Size, b.Size) })
+		attr.Size = min(attr.Size, largest.Size)
+	} else {
+		f.data, f.unstored = nil, false
+		if f.baseless && in.Mapping.HasBaseless() {
+			in.Mapping.NoteBaseless()
+		}
 	}
-	in.Reapply(f.attr, f.set, f.timeSeq)
+	in.Reapply(attr, f.set, f.timeSeq)
 	r.Data.Flush(in)
 }
 
@@ -168,7 +189,14 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 func (r *reclaim) lose(f *strandedFile) {
 	in, losses := f.in, r.Data.Losses
 	if f.unlocked && !in.Locks.Empty() {
-		r.lostLocks = true
+		for l := range in.Locks.All() {
+			holder := in.EnsureHolders().Lose(in.Ino, l)
+			r.cuts.AddLock(r.processes.Holder(holder.Locker, holder.Opener))
+			r.spreadDue = true
+		}
+		if in.IsFile() && !in.Use.Opens().Any() { // no close will come
+			in.Holders.CloseAll()
+		}
 		in.Errors.LoseLocks(r.life)
 		in.Locks.Clear(in.LockMirror())
 		for _, l := range f.asked {
@@ -178,10 +206,16 @@ func (r *reclaim) lose(f *strandedFile) {
 		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: the file's locks are lost")
 	}
 	f.unstored = f.unstored && !f.recoverable
-	switch {
+	if f.unstored && !f.discarded {
+		for _, run := range f.runs[f.restored:] {
+			r.cut(run.By, run.At)
+		}
+	}
+	switch rest := f.dataOf(f.restored, len(f.runs)); {
 	case !f.unstored || f.deleted:
-	case len(f.data) > 0:
-		losses.Writes(in, f.path, uint64(f.data.Bytes()), op.ErrLost)
+	case len(rest) > 0:
+		in.Errors.LoseData(r.life)
+		losses.Writes(in, f.path, uint64(rest.Bytes()), op.ErrLost)
 	default:
 		in.Fail(op.ErrLost)
 		losses.Add(loss.Loss{Path: f.path, What: loss.Attrs, UID: in.Attr.UID}, nil, op.ErrLost)

@@ -59,6 +59,7 @@ type Call struct {
 	// SavedUnlock makes a successor process unlock, until there is a reply.
 	SavedUnlock *mountstate.Lock
 
+	change   change
 	sender   *Sender
 	hops     int
 	replacer wire.Ino
@@ -69,9 +70,13 @@ type Call struct {
 // Of returns the Call that a session's call is part of.
 func Of(cl *session.Call) *Call { return cl.Owner.(*Call) }
 
-func (cl *Call) Answered(o *op.Op, m *wire.Reply) { cl.sender.Replies.Answered(o, cl, m) }
-func (cl *Call) Settled(o *op.Op, errno uint32)   { cl.sender.Replies.Settled(o, cl, errno) }
-func (cl *Call) Replayed(o *op.Op)                { cl.sender.Replies.Replayed(o, cl) }
+func (cl *Call) Answered(o *op.Op, m *wire.Reply) {
+	cl.number()
+	cl.sender.Replies.Answered(o, cl, m)
+}
+
+func (cl *Call) Settled(o *op.Op, errno uint32) { cl.sender.Replies.Settled(o, cl, errno) }
+func (cl *Call) Replayed(o *op.Op)              { cl.sender.Replies.Replayed(o, cl) }
 
 // Replaced records that a rename has moved an inode to a name that may have been in use.
 func (cl *Call) Replaced(by wire.Ino) { cl.replacer = by }
@@ -116,6 +121,7 @@ func (s *Sender) For(o *op.Op, r *wire.Request) *Call {
 	cl := s.New(r)
 	r.UID, r.GID, r.PID, cl.Progress = o.UID, o.GID, o.PID, o.Progress
 	r.Job = o.Job
+	cl.attribute(o)
 	return cl
 }
 
@@ -143,6 +149,9 @@ func (s *Sender) Start(cl *Call, in *inode.Inode) {
 
 // StartOn sends a call to a given rank, which knows in by the number ino.
 func (s *Sender) StartOn(cl *Call, in *inode.Inode, to *session.Session, ino wire.Ino) {
+	if cl.refused(to) {
+		return
+	}
 	if cl.Session == nil {
 		s.Pacer.Charge(cl.Req.UID, pace.Ops, 1)
 	}

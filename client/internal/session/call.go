@@ -146,6 +146,12 @@ func (s *Session) drop(entries ...*Entry) {
 // NumberFrom makes the tids of this process begin above those of its predecessors.
 func (s *Session) NumberFrom(tid wire.Tid) { s.lastTid, s.readTid = tid, tid }
 
+// Refuse fails a call instead of starting it.
+func (s *Session) Refuse(cl *Call, err error) {
+	cl.Session = s
+	cl.Fail(err)
+}
+
 // Start sends a call. Drawing the tid and queueing are one step, so that the rank sees the tids in
 // order. That includes the tid of a flush that the request carries.
 func (s *Session) Start(cl *Call) {

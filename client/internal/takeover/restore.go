@@ -105,6 +105,18 @@ func (r *Resumption) reportLosses(evicted bool) {
 	}
 }
 
+// restoreHolders leaves out the files that were closed under a version that knows no holders.
+func (r *Resumption) restoreHolders() {
+	r.Env.Holders.MirrorIn(r.state)
+	for _, saved := range r.state.Holders.All() {
+		if in := r.Inodes.Get(saved.Ino); in != nil && in.Used() {
+			in.EnsureHolders().Restore(saved)
+		} else {
+			r.state.Holders.Remove(saved)
+		}
+	}
+}
+
 // restoreLocks returns the unlocks that have to be sent again.
 func (r *Resumption) restoreLocks() (unlocks []*mountstate.Lock) {
 	for _, l := range r.state.Locks.All() {

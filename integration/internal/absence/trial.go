@@ -20,6 +20,7 @@ type trial struct {
 	test          *testing.T
 	dir           string
 	writer, other mount
+	visited       mount // a second program on the writer's host
 	files         *witness.Files
 	jobs          sync.WaitGroup
 	lasts         time.Duration
@@ -63,12 +64,13 @@ func (t *trial) startAgent(host *site.Client) mount {
 // prepare writes the old files on rank 0, and pushes them out of its journal.
 func (t *trial) prepare() {
 	t.writer = t.startAgent(t.Cluster.MountGuest())
+	t.visited = t.startAgent(t.writer.host)
 	t.other = t.startAgent(t.Cluster.Clients[0])
 	t.must(t.other.Mkdir(t.dir))
 	t.must(t.other.Setxattr(t.dir, "ceph.dir.pin", []byte("0")))
 	t.must(t.other.Mkdir(t.dir + "/filler"))
 	var err error
-	t.files, err = witness.Write(t.writer, t.dir)
+	t.files, err = witness.Write(t.visited, t.writer, t.dir)
 	t.must(err)
 	t.must(witness.RollJournal(t.other, t.dir+"/filler"))
 	time.Sleep(2 * time.Second) // the rank trims its journal, and the old files settle
@@ -125,6 +127,7 @@ func (t *trial) judge() {
 
 func (t *trial) cleanUp() {
 	t.writer.Kill()
+	t.visited.Kill()
 	t.other.Kill()
 	t.writer.host.Unmount()
 	t.other.host.Must(fmt.Sprintf("rmdir mnt/%s/*/.snap/* && rm -r mnt/%[1]s", t.dir))

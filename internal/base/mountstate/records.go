@@ -115,6 +115,7 @@ type Inode struct {
 	Mapped        bool // they may be dirty
 	Current       bool // they may be written back whole for as long as the caps last
 	HasBases      bool // with Header.Clean: Pages has the base of each of them
+	OnlyData      bool // the files of LocksLost have lost data, and no locks; padding before version 0.6.0
 }
 
 // File is an open file or directory.
@@ -125,7 +126,8 @@ type File struct {
 	ErrorsSeen uint64 // of a file in a snapshot, which has no errors: its directory
 
 	Read, Write, Append, Direct bool
-	Name                        Name // at the open
+	Name                        Name   // at the open
+	Opener                      uint32 // the thread; padding before version 0.6.0
 }
 
 // Lock is a granted file lock or, with the type wire.LockUnlock, an unlock without a reply.
@@ -135,6 +137,16 @@ type Lock struct {
 	PID                       uint32
 	Type                      wire.LockType
 	Flock                     bool
+}
+
+// Holder is the program behind an owner of locks, until that closes the file.
+type Holder struct {
+	Ino                  wire.Ino
+	Owner                uint64
+	UID, Thread, Session uint32 // of the caller that has asked for a lock
+	Opener               uint32 // the thread that has opened the file
+	Flock                bool
+	Lost                 bool // the program may change nothing
 }
 
 // LockOwner is an owner of range locks that may be the open file itself.

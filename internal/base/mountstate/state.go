@@ -3,7 +3,7 @@
 // memory and is updated by plain stores, so it is current whenever the process dies.
 //
 // One process uses a state at a time. The layout is that of the structs in records.go, and any
-// change to it needs a new Version.
+// change of an offset or a size needs a new Version.
 package mountstate
 
 import (
@@ -27,9 +27,12 @@ const (
 	headerBytes   = 64 << 10
 	inSnapshotsAt = headerBytes / 2
 	inotifyAt     = headerBytes / 4 * 3
+	holdersAt     = headerBytes / 8 * 7
 	// The file is sparse. After the header's, it has one region for each table.
 	regions     = 7
 	regionBytes = 1 << 40
+	// The holders lie in the upper half of the header's region, which the state of every version has.
+	holdersStart = regionBytes / 2
 )
 
 // State is the state of one mount.
@@ -47,8 +50,10 @@ type State struct {
 	Pages    Table[Page]
 	// WatchedNames lies after the other regions. Only a mount with the option inotify uses it.
 	WatchedNames Table[WatchedName]
+	Holders      Table[Holder]
 
-	fd int
+	holderChunks *uint32
+	fd           int
 }
 
 // New returns an empty state.
@@ -96,7 +101,7 @@ func mapHeader(fd int) (*State, error) {
 		return nil, fmt.Errorf("map the mount's state: %w", err)
 	}
 	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), InSnapshots: (*InSnapshots)(unsafe.Pointer(&b[inSnapshotsAt])),
-		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), fd: fd}, nil
+		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), holderChunks: (*uint32)(unsafe.Pointer(&b[holdersAt])), fd: fd}, nil
 }
 
 // LiveRoot is the directory of the live tree at or above the mount's root.
@@ -110,6 +115,7 @@ func (s *State) Load() {
 		t.load(region{fd: s.fd, start: int64(i+1) * regionBytes, count: &s.Chunks[i]})
 	}
 	s.WatchedNames.load(region{fd: s.fd, start: (regions + 1) * regionBytes, count: &s.Inotify.Chunks})
+	s.Holders.load(region{fd: s.fd, start: holdersStart, count: s.holderChunks})
 }
 
 // FD returns the descriptor to pass to a successor.
@@ -131,7 +137,7 @@ func (r *region) grow(size int) []byte {
 	fd, off, flags := -1, int64(0), unix.MAP_SHARED|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE
 	if r.count != nil {
 		fd, off, flags = r.fd, r.start+int64(len(r.chunks))*int64(size), unix.MAP_SHARED
-		must.Holdf(off+int64(size) <= r.start+regionBytes, "a table of the mount's state is full")
+		must.Holdf(off+int64(size) <= (r.start/regionBytes+1)*regionBytes, "a table of the mount's state is full")
 		*r.count = max(*r.count, uint32(len(r.chunks)+1))
 	}
 	b, err := unix.Mmap(fd, off, size, unix.PROT_READ|unix.PROT_WRITE, flags)

@@ -171,11 +171,11 @@ type Answer[T any] struct {
 }
 
 // Survey asks the named daemons in parallel and returns their answers in the same order.
-func Survey[T any](ctx context.Context, c *Client, names []string, cmd string) []Answer[T] {
+func Survey[T any](ctx context.Context, c *Client, names []string, cmd string, args ...string) []Answer[T] {
 	answers := make([]Answer[T], len(names))
 	Each(names, func(i int, name string) {
 		a := &answers[i]
-		a.Daemon, a.Err = name, c.Ask(ctx, name, cmd, &a.Value)
+		a.Daemon, a.Err = name, c.Ask(ctx, name, cmd, &a.Value, args...)
 	})
 	return answers
 }

@@ -69,7 +69,7 @@ type RankAnswer[T any] struct {
 
 // SurveyRanks asks one rank or AllRanks. It fails if none answers. The errors in missing name the
 // ranks that did not.
-func SurveyRanks[T any](ctx context.Context, c *Client, rank int, cmd string) (answers []RankAnswer[T], missing []error, err error) {
+func SurveyRanks[T any](ctx context.Context, c *Client, rank int, cmd string, args ...string) (answers []RankAnswer[T], missing []error, err error) {
 	found, missing, err := c.Holders(ctx, rank)
 	if err != nil {
 		return nil, nil, err
@@ -78,7 +78,7 @@ func SurveyRanks[T any](ctx context.Context, c *Client, rank int, cmd string) (a
 	for i, h := range found {
 		names[i] = h.Daemon
 	}
-	for i, a := range Survey[T](ctx, c, names, cmd) {
+	for i, a := range Survey[T](ctx, c, names, cmd, args...) {
 		if a.Err != nil {
 			missing = append(missing, fmt.Errorf("rank %d: %w", found[i].Rank, a.Err))
 		} else {

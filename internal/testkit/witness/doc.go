@@ -7,7 +7,7 @@
 //
 //   - What was synced is there, also for the first read, stat, snapshot or append.
 //   - A file that was closed and synced keeps its mtime.
-//   - A mount that survives loses no lock, and no data of a file that nobody else has changed.
+//   - A mount that survives loses no lock, and no data of a program whose files nobody else has changed.
 //   - Each other file that it has closed is whole, or both its losses and the events name it.
 //   - A snapshot has what was closed before it, or it fails, or the loss is named.
 package witness

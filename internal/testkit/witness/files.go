@@ -18,12 +18,14 @@ type Files struct {
 	visitErr error
 }
 
-// Write creates the old files in an existing directory, and syncs them.
-func Write(writer Mount, dir string) (*Files, error) {
+// Write creates the old files in an existing directory, and syncs them. visited and writer are two
+// programs on one mount. The first has the folder that a visitor uses.
+func Write(visited, writer Mount, dir string) (*Files, error) {
 	f := &Files{visit: NoVisit, seen: map[*record][]byte{}}
 	for _, use := range []firstUse{readFirst, statFirst, snapshotFirst, appendFirst} {
 		f.folders = append(f.folders, &folder{writer: writer, path: dir + "/" + string(use), firstUse: use})
 	}
+	f.folders[0].writer = visited
 	if err := f.eachFolder((*folder).writeOld); err != nil {
 		return nil, err
 	}

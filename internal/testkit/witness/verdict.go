@@ -42,7 +42,7 @@ func (w Fate) CheckEvents(events string) error {
 func (f *Files) Judge(m Mount, w Fate) error {
 	errs := []error{f.visitErr}
 	for _, l := range w.Losses {
-		if w.WaitedFor || !f.visitExplains(l) {
+		if w.WaitedFor || !f.visitExplains(l, w) {
 			errs = append(errs, fmt.Errorf("needless loss: %s of %s: %s", l.What, l.Path, l.Cause))
 		}
 	}
@@ -50,11 +50,18 @@ func (f *Files) Judge(m Mount, w Fate) error {
 	return errors.Join(errs...)
 }
 
-func (f *Files) visitExplains(l Loss) bool {
+func (f *Files) visitExplains(l Loss, w Fate) bool {
+	visited := strings.HasPrefix(l.Path, "/"+f.folders[0].path+"/")
 	if l.inSnapshot() {
-		return f.visit == Snapshot && strings.HasPrefix(l.Path, "/"+f.folders[0].path+"/")
+		return visited && f.visit == Snapshot
 	}
-	return slices.Contains(f.changed, l.Path)
+	return visited && f.cutShort(w)
+}
+
+// cutShort reports whether the visited program has lost a file to the visitor. Its later changes are then
+// lost too, and its waiting calls fail.
+func (f *Files) cutShort(w Fate) bool {
+	return slices.ContainsFunc(w.Losses, func(l Loss) bool { return slices.Contains(f.changed, l.Path) })
 }
 
 func (f *Files) judgeFolder(m Mount, d *folder, w Fate) error {
@@ -69,7 +76,7 @@ func (f *Files) judgeFolder(m Mount, d *folder, w Fate) error {
 			errs = append(errs, err)
 			continue
 		}
-		errs = append(errs, r.judge(got, w), f.judgeVisit(r, w))
+		errs = append(errs, r.judge(got, w, d == f.folders[0] && f.cutShort(w)), f.judgeVisit(r, w))
 		if r.mtimeNs != 0 && d.firstUse != appendFirst {
 			errs = append(errs, judgeMtime(m, d.in(view, r), r.mtimeNs))
 		}
@@ -77,14 +84,16 @@ func (f *Files) judgeFolder(m Mount, d *folder, w Fate) error {
 	return errors.Join(errs...)
 }
 
-func (r *record) judge(got []byte, w Fate) error {
+func (r *record) judge(got []byte, w Fate, mayFail bool) error {
 	whole := bytes.Equal(got, r.data)
 	switch {
 	case !bytes.HasPrefix(got, r.data[:r.synced]):
 		return fmt.Errorf("synced data: %s has %d bytes, which lack some of the %d that were synced", r.path, len(got), r.synced)
 	case r.old != nil && !whole && !bytes.Equal(got, r.old):
 		return fmt.Errorf("synced data: %s has %d bytes, and is neither version", r.path, len(got))
-	case w.Crashed, w.lists(r.path, false):
+	case w.Crashed, w.lists(r.path, false), mayFail && r.err != nil:
+		return nil
+	case mayFail && r.old != nil && w.lists(r.path+nextSuffix, false): // a rename is listed by its source
 		return nil
 	case r.err != nil:
 		return fmt.Errorf("failed call: %s: %w", r.path, r.err)

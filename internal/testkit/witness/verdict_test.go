@@ -37,7 +37,7 @@ func TestOnlyUnsyncedDataMayBeLost(t *testing.T) {
 	} {
 		c.r.path = "f"
 		c.r.data = []byte("data")
-		expectRule(t, name, c.r.judge([]byte(c.got), c.fate), c.rule)
+		expectRule(t, name, c.r.judge([]byte(c.got), c.fate, false), c.rule)
 	}
 }
 
@@ -48,4 +48,13 @@ func TestAGapMustBeNamed(t *testing.T) {
 	expectRule(t, "listed", f.judgeVisit(r, listedForSnapshot), "")
 	expectRule(t, "not in the events", listed.CheckEvents("evicted"), "no event")
 	expectRule(t, "in the events", listed.CheckEvents("lost /f"), "")
+}
+
+func TestAChangeCostsOnlyTheVisitedProgram(t *testing.T) {
+	f := &Files{visit: Change, folders: []*folder{{path: "a"}}, changed: []string{"/a/log"}}
+	cut := Fate{Losses: []Loss{{Path: "/a/log"}}}
+	if !f.visitExplains(Loss{Path: "/a/f"}, cut) || f.visitExplains(Loss{Path: "/b/f"}, cut) || f.visitExplains(Loss{Path: "/a/f"}, Fate{}) {
+		t.Error("the wrong losses are explained")
+	}
+	expectRule(t, "unlisted", (&record{path: "a/f", data: []byte("data")}).judge(nil, cut, true), "silent loss")
 }

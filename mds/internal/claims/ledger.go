@@ -2,7 +2,7 @@
 //
 // The client is believed in what it held, as after a failover. The question is only whether another
 // client has come between. For changes, the inode has the answer (record.Inode.ChangedSince). File locks
-// and reads leave no trace there, so the Ledger notes them for the files that an absent client may have had.
+// leave no trace there, so the Ledger notes them for the files that an absent client may have had.
 //
 // A Ledger changes only by Apply. Its other methods return changes, which the caller journals and applies.
 package claims
@@ -10,6 +10,7 @@ package claims
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -22,9 +23,9 @@ const (
 	maxItems    = 1 << 18 // completed requests and listed files of all of them
 	// MaxApplied limits the completed requests of one absence.
 	MaxApplied = 1 << 16
-	// MaxListed limits each of its lists of files. Beyond it they are Unknown.
+	// MaxListed limits its list of locked files. Beyond it they are Unknown.
 	MaxListed = 1 << 13
-	// MaxUses limits the files whose locks are noted, and those whose reads are. Beyond it a floor rises.
+	// MaxUses limits the files whose locks are noted. Beyond it a floor rises.
 	MaxUses     = 1 << 15
 	maxKept     = 1 << 13
 	lifeSeconds = 24 * 3600
@@ -35,19 +36,19 @@ const (
 
 // Ledger is what one rank remembers of evicted sessions.
 type Ledger struct {
-	absent                      map[uint64]*record.Absence // by session
-	locks                       map[wire.Ino]record.LockUse
-	ranges                      int // in locks
-	kept                        map[wire.Ino]uint64
-	reads                       map[wire.Ino]wire.Epoch
-	floor, lockFloor, readFloor wire.Epoch
+	absent           map[uint64]*record.Absence // by session
+	locks            map[wire.Ino]record.LockUse
+	ranges           int // in locks
+	kept             map[wire.Ino]uint64
+	floor, lockFloor wire.Epoch
 
 	// These follow from absent.
-	heirs             map[uint64]*record.Absence
-	watched, changing listings // by Locked and by Changing
-	items             int
-	newest            wire.Epoch // of the fences
-	anyLock, anyRead  bool       // are noted, because one is Unknown
+	heirs        map[uint64]*record.Absence
+	watched      listings // by Locked
+	items        int
+	newest       wire.Epoch // of the fences
+	anyLock      bool       // is noted, because one is Unknown
+	unknownUntil int64      // the earliest Awaited of those
 }
 
 // listings counts the absences that list an inode.
@@ -65,7 +66,7 @@ func (counts listings) add(inos []wire.Ino, n int) {
 // New returns an empty ledger.
 func New() *Ledger {
 	return &Ledger{absent: map[uint64]*record.Absence{}, locks: map[wire.Ino]record.LockUse{}, kept: map[wire.Ino]uint64{},
-		heirs: map[uint64]*record.Absence{}, reads: map[wire.Ino]wire.Epoch{}, watched: listings{}, changing: listings{}}
+		heirs: map[uint64]*record.Absence{}, watched: listings{}}
 }
 
 // Len counts the absences.
@@ -84,6 +85,7 @@ func (l *Ledger) Stands(a *record.Absence) bool { return a != nil && a.Fence > l
 func (l *Ledger) Apply(c *record.Claims) {
 	for _, a := range c.Absent {
 		l.remove(a.Instance.Nonce)
+		a.Changing = nil
 		l.add(&a)
 	}
 	for _, session := range c.Ended {
@@ -92,16 +94,12 @@ func (l *Ledger) Apply(c *record.Claims) {
 	for _, use := range c.Locks {
 		l.noteLocks(use)
 	}
-	for _, read := range c.Reads {
-		l.reads[read.Ino] = max(l.reads[read.Ino], read.At)
-	}
 	for _, file := range c.Kept {
 		l.kept[file.Ino] = file.Session
 	}
-	if len(c.Absent)+len(c.Ended) > 0 || c.Floor > l.floor || c.LockFloor > l.lockFloor || c.ReadFloor > l.readFloor {
+	if len(c.Absent)+len(c.Ended) > 0 || c.Floor > l.floor || c.LockFloor > l.lockFloor {
 		l.floor = max(l.floor, c.Floor)
 		l.lockFloor = max(l.lockFloor, c.LockFloor)
-		l.readFloor = max(l.readFloor, c.ReadFloor)
 		l.review()
 	}
 }
@@ -113,7 +111,6 @@ func (l *Ledger) add(a *record.Absence) {
 	}
 	l.items += itemsOf(a)
 	l.watched.add(a.Locked, +1)
-	l.changing.add(a.Changing, +1)
 }
 
 func (l *Ledger) remove(session uint64) {
@@ -127,30 +124,29 @@ func (l *Ledger) remove(session uint64) {
 	}
 	l.items -= itemsOf(a)
 	l.watched.add(a.Locked, -1)
-	l.changing.add(a.Changing, -1)
 }
 
-func itemsOf(a *record.Absence) int { return len(a.Applied) + len(a.Locked) + len(a.Changing) }
+func itemsOf(a *record.Absence) int { return len(a.Applied) + len(a.Locked) }
 
-// review forgets the locks and reads that no absence needs to know of.
+// review forgets the locks that no absence needs to know of.
 func (l *Ledger) review() {
 	l.newest = 0
 	l.anyLock = false
-	l.anyRead = false
+	l.unknownUntil = math.MaxInt64
 	for _, a := range l.absent {
 		l.newest = max(l.newest, a.Fence)
-		l.anyLock = l.anyLock || l.locksUnknown(a)
-		l.anyRead = l.anyRead || a.Unknown && a.Fence > max(l.floor, l.readFloor)
-	}
-	if l.newest <= l.readFloor {
-		clear(l.reads)
+		if l.locksUnknown(a) {
+			l.anyLock = true
+			l.unknownUntil = min(l.unknownUntil, a.Awaited)
+		}
 	}
 	if !l.anyLock {
 		l.forgetUnwatchedLocks()
 	}
 }
 
-func (l *Ledger) oldestFirst() []*record.Absence {
+// OldestFirst returns all absences. The caller must not change them.
+func (l *Ledger) OldestFirst() []*record.Absence {
 	return slices.SortedFunc(maps.Values(l.absent), func(a, b *record.Absence) int {
 		return cmp.Or(cmp.Compare(a.Fence, b.Fence), cmp.Compare(a.Instance.Nonce, b.Instance.Nonce))
 	})
@@ -158,15 +154,12 @@ func (l *Ledger) oldestFirst() []*record.Absence {
 
 // All returns the change that makes an empty ledger equal to l.
 func (l *Ledger) All() *record.Claims {
-	c := &record.Claims{Floor: l.floor, LockFloor: l.lockFloor, ReadFloor: l.readFloor}
-	for _, a := range l.oldestFirst() {
+	c := &record.Claims{Floor: l.floor, LockFloor: l.lockFloor, ReadFloor: l.newest}
+	for _, a := range l.OldestFirst() {
 		c.Absent = append(c.Absent, *a)
 	}
 	for _, ino := range slices.Sorted(maps.Keys(l.locks)) {
 		c.Locks = append(c.Locks, l.locks[ino])
-	}
-	for _, ino := range slices.Sorted(maps.Keys(l.reads)) {
-		c.Reads = append(c.Reads, record.Read{Ino: ino, At: l.reads[ino]})
 	}
 	for _, ino := range slices.Sorted(maps.Keys(l.kept)) {
 		c.Kept = append(c.Kept, record.KeptFile{Ino: ino, Session: l.kept[ino]})
@@ -179,14 +172,12 @@ func (l *Ledger) ForExport(exported func(wire.Ino) bool) *record.Claims {
 	c := l.All()
 	c.Kept = nil
 	c.Locks = slices.DeleteFunc(c.Locks, func(use record.LockUse) bool { return !exported(use.Ino) })
-	c.Reads = slices.DeleteFunc(c.Reads, func(read record.Read) bool { return !exported(read.Ino) })
 	stays := func(ino wire.Ino) bool { return !exported(ino) }
 	for i := range c.Absent {
 		a := &c.Absent[i]
 		a.Local = false
 		a.Applied = nil
 		a.Locked = slices.DeleteFunc(slices.Clone(a.Locked), stays)
-		a.Changing = slices.DeleteFunc(slices.Clone(a.Changing), stays)
 	}
 	return c
 }
@@ -199,7 +190,6 @@ func Merge(a record.Absence, other *record.Absence) record.Absence {
 	a.Fence = min(a.Fence, other.Fence)
 	a.Unknown = a.Unknown || other.Unknown
 	a.Locked = union(a.Locked, other.Locked)
-	a.Changing = union(a.Changing, other.Changing)
 	for _, r := range other.Inos {
 		if !slices.Contains(a.Inos, r) {
 			a.Inos = append(slices.Clip(a.Inos), r)
@@ -223,7 +213,7 @@ func (l *Ledger) Expired(now int64) *record.Claims {
 		return nil
 	}
 	c := &record.Claims{}
-	for _, a := range l.oldestFirst() {
+	for _, a := range l.OldestFirst() {
 		if due(a) {
 			c.Ended = append(c.Ended, a.Instance.Nonce)
 			c.Floor = a.Fence

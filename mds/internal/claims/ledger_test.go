@@ -138,7 +138,6 @@ func TestTheOldestAbsencesEndFirst(t *testing.T) {
 func TestASegmentHeadRestoresTheLedger(t *testing.T) {
 	l, replayed := twoAbsent(), New()
 	l.Apply(l.Locked(unlisted, shared(3, 4), 12))
-	l.Apply(l.Read(unlisted, 0, 12))
 	l.Apply(l.Keep(7, 1, 0))
 	head, err := record.ClaimsAmong([]record.Transaction{{ID: 5}, l.All().Row()})
 	if err != nil {
@@ -153,21 +152,43 @@ func TestASegmentHeadRestoresTheLedger(t *testing.T) {
 	}
 }
 
-func TestOnlyReadsOfWhatAnAbsentClientWasChangingAreNoted(t *testing.T) {
-	const dir = 9
-	a, l := absence(1, 10), New()
-	a.Changing = []wire.Ino{listed, dir}
-	l.Apply(&record.Claims{Absent: []record.Absence{a}})
-	if l.Read(unlisted, 0, 10) != nil || l.Read(listed, 0, 10) == nil {
-		t.Error("the wrong file is watched")
+func TestUnlistedClaimsEndWhenTheirClientIsNoLongerAwaited(t *testing.T) {
+	l, younger := twoAbsent(), absence(3, 20)
+	younger.Unknown, younger.Awaited = true, 400
+	l.Apply(&record.Claims{Absent: []record.Absence{younger}})
+	if l.Overdue(299) != nil {
+		t.Fatal("a claim ends early")
 	}
-	for i := range wire.Ino(MaxUses + 1) {
-		if l.ReadSince(listed, 10) {
-			t.Fatalf("it counts as read after %d others", i)
+	l.Apply(l.Overdue(300))
+	if l.MayRelock(l.Of(2), unlisted, flock) || !l.MayRelock(l.Of(3), unlisted, flock) {
+		t.Error("the wrong claims have ended")
+	}
+	l.Apply(l.Overdue(400))
+	if l.Overdue(401) != nil || l.Locked(unlisted, flock, 20) != nil {
+		t.Error("a lock still waits for the journal")
+	}
+	if !l.MayRelock(l.Of(1), listed, flock) || !l.Stands(l.Of(2)) {
+		t.Error("a listed lock or the claim of data has ended too")
+	}
+}
+
+func TestAnOlderRankCountsEveryFileAsRead(t *testing.T) {
+	if floor := twoAbsent().All().ReadFloor; floor != 10 {
+		t.Errorf("the floor is %d", floor)
+	}
+}
+
+func TestLockedSinceConcernsTheFilesThatAClientMayHaveLocked(t *testing.T) {
+	l := twoAbsent()
+	expect := func(known, unknown bool) {
+		t.Helper()
+		if l.LockedSince(l.Of(1)) != known || l.LockedSince(l.Of(2)) != unknown {
+			t.Errorf("want %v and %v", known, unknown)
 		}
-		l.Apply(l.Read(100+i, dir, 10))
 	}
-	if !l.ReadSince(listed, 10) || len(l.All().Reads) > 0 {
-		t.Error("reads are still noted beyond the limit")
-	}
+	expect(false, false)
+	l.Apply(l.Locked(unlisted, flock, 10))
+	expect(false, true)
+	l.Apply(l.Locked(listed, flock, 10))
+	expect(true, true)
 }

@@ -99,3 +99,30 @@ func (l *Ledger) MayRelock(a *record.Absence, ino wire.Ino, lock wire.FileLock) 
 	_, listed := slices.BinarySearch(a.Locked, ino)
 	return (listed || l.locksUnknown(a)) && !conflicts(l.locks[ino], rangeOf(lock, a.Fence))
 }
+
+// Overdue returns the change that ends the unlisted claims of the clients that are no longer awaited, or
+// nil. It precedes a lock, which then needs no note. Until somebody locks, those claims cost nothing.
+func (l *Ledger) Overdue(now int64) *record.Claims {
+	if !l.anyLock || now < l.unknownUntil {
+		return nil
+	}
+	c := &record.Claims{}
+	for _, a := range l.absent {
+		if l.locksUnknown(a) && now >= a.Awaited {
+			c.LockFloor = max(c.LockFloor, a.Fence)
+		}
+	}
+	return c
+}
+
+// LockedSince reports whether a client has locked a file, since the fence of a, that a may have had locked.
+func (l *Ledger) LockedSince(a *record.Absence) bool {
+	if a.Unknown {
+		return !l.locksUnknown(a) || len(l.locks) > 0
+	}
+	return slices.ContainsFunc(a.Locked, func(ino wire.Ino) bool {
+		use := l.locks[ino]
+		return max(use.Shared, use.Exclusive) >= a.Fence ||
+			slices.ContainsFunc(use.Ranges, func(r record.LockedRange) bool { return r.At >= a.Fence })
+	})
+}

@@ -286,7 +286,6 @@ func (c *Caps) tell(s *sessions.Session, in *cache.Inode, rec *caps.Record, may 
 	switch rec.Tell(may|caps.Pin, c.Env.Now) {
 	case caps.Grant:
 		in.NoteCap(rec)
-		c.noteGain(s, in, rec.Pending&^before)
 		c.Send(s, in, rec, wire.CapGrantOp, rec.Pending&^before)
 		c.served(in, rec)
 	case caps.Revoke:
@@ -296,12 +295,6 @@ func (c *Caps) tell(s *sessions.Session, in *cache.Inode, rec *caps.Record, may 
 		if !s.Alive() || !revoking {
 			c.Revokes.addCap(s, rec)
 		}
-	}
-}
-
-func (c *Caps) noteGain(s *sessions.Session, in *cache.Inode, gain caps.Bits) {
-	if absences := &c.Sessions.Absences; absences.Len() > 0 && gain.Has(caps.FileRd) && in.Primary() != nil {
-		absences.NoteRead(s, in.Ino(), c.Subtrees.KnownIno(in.Parent()))
 	}
 }
 

@@ -88,13 +88,12 @@ func (p *Publication) Publish(in *cache.Inode) (*wire.InodeStat, journal.Pos) {
 		p.inodes = append(p.inodes, in)
 		p.bytes += cache.CapBytes() + int64(in.ExtraBytes())
 	}
-	c.noteGain(p.viewer, in, lentCaps(in))
 	lent := &wire.Cap{Seq: 1, Pending: lentCaps(in), Barrier: c.Store.Barrier(), Inline: in.Rec.Inline() != nil}
 	st := &wire.InodeStat{Cap: lent, Valid: wire.MaskAll}
 	showInline(in, st)
 	stamp := c.fillStat(in, p.viewer, st, true)
 	st.Embedded = st.Embedded && !in.IsDir() // a snapshot ends that without a lock
-	return st, max(stamp, c.capStamp(in, lent))
+	return st, max(stamp, rangeStamp(in, lent))
 }
 
 // withdrawSoon is called within the lock engine, so it leaves the work to Run.

@@ -70,7 +70,6 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 		gain = 0
 	}
 	rec.Show(gain)
-	c.noteGain(s, in, gain)
 	c.Trace.Reply(s, rec)
 	in.NoteCap(rec)
 	c.served(in, rec)
@@ -173,15 +172,7 @@ func (c *Caps) stat(in *cache.Inode, s *sessions.Session, mask wire.AttrMask, wa
 	if (gain|wanted)&readCaps != 0 {
 		showInline(in, st)
 	}
-	return st, max(c.fillStat(in, s, st, gain.Has(caps.XattrShared)), c.capStamp(in, issued))
-}
-
-// capStamp returns the stamp of what must be durable before a cap is used.
-func (c *Caps) capStamp(in *cache.Inode, shown *wire.Cap) journal.Pos {
-	if shown != nil && shown.Pending.Has(caps.FileRd) {
-		return max(rangeStamp(in, shown), c.Sessions.Absences.Noted())
-	}
-	return rangeStamp(in, shown)
+	return st, max(c.fillStat(in, s, st, gain.Has(caps.XattrShared)), rangeStamp(in, issued))
 }
 
 // RootStat is what a new session learns of the root, which only rank 0 has.
@@ -246,7 +237,7 @@ func (c *Caps) Send(s *sessions.Session, in *cache.Inode, rec *caps.Record, op w
 	if in.IsReg() && gain.Has(caps.FileExcl) {
 		stamp = min(stamp, turnStamp(in))
 	}
-	c.Sessions.Send(s, max(stamp, c.capStamp(in, m.Stat.Cap)), 0, m)
+	c.Sessions.Send(s, max(stamp, rangeStamp(in, m.Stat.Cap)), 0, m)
 }
 
 func (c *Caps) message(s *sessions.Session, in *cache.Inode, rec *caps.Record, op wire.CapOp, again bool) *wire.CapGrant {

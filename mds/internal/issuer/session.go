@@ -2,7 +2,6 @@ package issuer
 
 import (
 	"iter"
-	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
@@ -73,17 +72,6 @@ func (c *Caps) resend(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
 func (c *Caps) seize(s *sessions.Session, rec *caps.Record, bits caps.Bits) {
 	rec.Seize(bits)
 	c.Trace.Seize(s, rec)
-}
-
-// ChangedBy lists by number the files that s may write, and the directories delegated to it.
-func (c *Caps) ChangedBy(s *sessions.Session) (inos []wire.Ino) {
-	for _, in := range slices.Concat(c.Cache.Writable(), c.Delegations.All()) {
-		if rec := in.Caps.Get(s.ID()); rec != nil && cache.MayWrite(rec) {
-			inos = append(inos, in.Ino())
-		}
-	}
-	slices.Sort(inos)
-	return inos
 }
 
 // Fence takes back sessions.FencedCaps, and recovers the sizes of the files that s was writing.

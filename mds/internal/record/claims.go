@@ -12,10 +12,10 @@ type Claims struct {
 	Ended  []uint64  // sessions whose records are dropped
 	Locks  []LockUse
 	Kept   []KeptFile
-	Reads  []Read
+	Reads  []Read // only version 0.5.0 notes them
 
 	// A session that was fenced up to Floor may reclaim nothing. Up to LockFloor it may take only the locks
-	// of listed files again. Up to ReadFloor, others count as having read every file.
+	// of listed files again. Up to ReadFloor, a rank of version 0.5.0 counts every file as read by others.
 	Floor, LockFloor, ReadFloor wire.Epoch
 }
 
@@ -31,8 +31,8 @@ type Absence struct {
 	Applied  []Completed // requests and flushes that took effect, and that it has not acknowledged
 	Inos     []InoRange  // have the numbers of its creates that did not take effect
 	Locked   []wire.Ino  // sorted: the files on which it had locks
-	Changing []wire.Ino  // sorted: the files that it could write, and the directories delegated to it
-	Unknown  bool        // these two lists are incomplete
+	Changing []wire.Ino  // only in version 0.5.0: the files whose reads are noted
+	Unknown  bool        // Locked is incomplete
 }
 
 // InoRange is a range of inode numbers.

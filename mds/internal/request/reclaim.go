@@ -52,7 +52,7 @@ func (q *Request) mayReclaim() bool {
 		return false
 	case q.Op == wire.OpSetlk:
 		return !q.In.Rec.ChangedSince(fence) && absences.MayRelock(s, q.In, q.Lock)
-	case absences.BreaksLock(s, q.In, q.Relocked), absences.BreaksLock(s, q.In2, q.Relocked):
+	case !absences.MayRestore(s, q.Request):
 		return false
 	case q.Op == wire.OpOpen: // it waits until other writers have flushed, and is then checked again
 		return !q.In.Rec.ChangedSince(fence)

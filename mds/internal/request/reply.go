@@ -90,6 +90,9 @@ func (q *Request) ReplySafe(rep *wire.Reply) errno.Code {
 
 func (q *Request) send(after journal.Pos, m wire.Message) errno.Code {
 	q.replied = true
+	if rep, final := m.(*wire.Reply); final && q.Reclaims() {
+		q.Session.NoteReclaim(q.Op, rep.Errno == 0)
+	}
 	q.p.Sessions.Send(q.Session, after, uint64(q.Tid), m)
 	return errno.OK
 }

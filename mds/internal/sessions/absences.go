@@ -15,7 +15,7 @@ import (
 type Absences struct {
 	t      *Table
 	ledger *claims.Ledger
-	// noted is the end of the last entry that has noted a lock or a read.
+	// noted is the end of the last entry that has noted a lock.
 	noted journal.Pos
 	// olderAt is when this rank last took inodes over from one before version 0.5.0, which does not
 	// record when clients change them; 0: never.
@@ -28,6 +28,13 @@ func (x *Absences) Len() int { return x.ledger.Len() }
 // Of returns the record of an evicted session, or nil.
 func (x *Absences) Of(session uint64) *record.Absence { return x.ledger.Of(session) }
 
+// Standing returns the evicted sessions for which something may be reclaimed, oldest first.
+func (x *Absences) Standing() []*record.Absence {
+	return slices.DeleteFunc(x.ledger.OldestFirst(), func(a *record.Absence) bool {
+		return !x.ledger.Stands(a) || x.t.fencedByOperator(a.Instance)
+	})
+}
+
 // Awaited reports whether a client that this rank has evicted is still expected back.
 func (x *Absences) Awaited() bool { return x.ledger.Awaits(x.t.Env.Wall.Sec) }
 
@@ -35,6 +42,9 @@ func (x *Absences) Awaited() bool { return x.ledger.Awaits(x.t.Env.Wall.Sec) }
 func (x *Absences) commit(c *record.Claims) journal.Pos {
 	if c == nil {
 		return 0
+	}
+	for _, a := range c.Absent {
+		c.ReadFloor = max(c.ReadFloor, a.Fence) // a successor of version 0.5.0 would miss the notes of reads
 	}
 	x.ledger.Apply(c)
 	x.t.Updates.Defer(c.Row())
@@ -69,9 +79,6 @@ func (x *Absences) Export(inodes []*cache.Inode) []byte {
 	if x.Len() > 0 {
 		for _, in := range inodes {
 			exported[in.Ino()] = true
-			if in.Primary() != nil { // that of a fragment stays behind
-				exported[in.Parent().Ino()] = true
-			}
 		}
 	}
 	return x.ledger.ForExport(func(ino wire.Ino) bool { return exported[ino] }).Encode()
@@ -136,10 +143,6 @@ func (x *Absences) begin(s *Session, fence wire.Epoch) {
 	} else {
 		a.Inos = []record.InoRange{s.Inos}
 		a.Locked, a.Unknown = t.Locks.LockedBy(s, claims.MaxListed)
-		if a.Changing = t.Caps.ChangedBy(s); len(a.Changing) > claims.MaxListed {
-			a.Changing = nil
-			a.Unknown = true
-		}
 	}
 	a = claims.Merge(claims.Merge(a, known), x.ledger.InheritedBy(s.ID())) // it may not have finished a reclaim
 	x.commit(&record.Claims{Absent: []record.Absence{a}})
@@ -210,6 +213,7 @@ func (x *Absences) FenceOf(s *Session) wire.Epoch {
 
 // NoteLock precedes the grant of a file lock, and returns the stamp of that grant.
 func (x *Absences) NoteLock(in *cache.Inode, lock wire.FileLock) journal.Pos {
+	x.noted = max(x.noted, x.commit(x.ledger.Overdue(x.t.Env.Wall.Sec)))
 	x.noted = max(x.noted, x.commit(x.ledger.Locked(in.Ino(), lock, x.t.Store.Barrier())))
 	return x.noted
 }
@@ -221,25 +225,4 @@ func (x *Absences) WatchesLocks(in *cache.Inode) bool { return x.ledger.WatchesL
 func (x *Absences) MayRelock(s *Session, in *cache.Inode, lock wire.FileLock) bool {
 	a := x.InheritedBy(s)
 	return x.ledger.Stands(a) && x.ledger.MayRelock(a, in.Ino(), lock)
-}
-
-// NoteRead precedes the grant of Fr, which must wait for Noted.
-func (x *Absences) NoteRead(s *Session, ino, dir wire.Ino) {
-	if x.ledger.InheritedBy(s.ID()) == nil {
-		x.noted = max(x.noted, x.commit(x.ledger.Read(ino, dir, x.t.Store.Barrier())))
-	}
-}
-
-// Noted returns the stamp of all locks and reads that have been noted.
-func (x *Absences) Noted() journal.Pos { return x.noted }
-
-// BreaksLock reports whether a reclaimed change of in, which may be nil, could be one under a lock that
-// another client has taken over. That client must not see a file change after it has read it.
-func (x *Absences) BreaksLock(s *Session, in *cache.Inode, relocked wire.Relocked) bool {
-	a := x.InheritedBy(s)
-	if in == nil || a == nil || !x.ledger.ReadSince(in.Ino(), a.Fence) {
-		return false
-	}
-	mayHaveLocks := a.Unknown || len(a.Locked) > 0 || x.t.Env.HadOthers()
-	return relocked == wire.RelockedNotAll || relocked == wire.RelockedUnknown && mayHaveLocks
 }

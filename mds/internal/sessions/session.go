@@ -75,7 +75,8 @@ type Session struct {
 	unknownCaps bool                // evicted before it had declared them
 	unrecovered bool                // evicted during a failover: its locks and its last requests are not known
 	untracked   bool                // see Absences.untracked
-	previous    wire.Instance       // its client's evicted session, while that is being reclaimed
+	older       olderReclaim
+	previous    wire.Instance // its client's evicted session, while that is being reclaimed
 	blocked     Blocked
 }
 

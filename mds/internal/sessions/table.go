@@ -66,14 +66,13 @@ type Deps struct {
 	Host    Host
 
 	Requests interface{ Kill(*Session) }
-	// All methods of Caps but Resume and ChangedBy queue jobs of the session.
+	// All methods of Caps but Resume queue jobs of the session.
 	Caps interface {
 		SetStale(s *Session, stale bool)
 		Resend(*Session)
 		Shed(s *Session, m *wire.SessionResume)
 		Resume(s *Session, m *wire.SessionResume, announce func(kept []wire.Ino))
 		Fence(*Session)
-		ChangedBy(*Session) []wire.Ino
 		Void(*Session)
 		DropAll(*Session)
 	}

@@ -1,0 +1,59 @@
+// Package author attributes changes to programs. After an eviction, that decides which changes are lost
+// together, and who may make no more. See "Reclaim" in docs/internals/caps.md.
+//
+// A change records only ids. Processes are examined when something has been lost.
+package author
+
+import (
+	"math"
+
+	"golang.org/x/sys/unix"
+)
+
+// AnyUser stands for a user who is not known.
+const AnyUser = math.MaxUint32
+
+// Author is the caller of a change.
+type Author struct {
+	UID    uint32
+	Thread uint32 // of this host; 0: unknown
+	// Session is that of setsid(2). For a caller that is no thread, it is the PID that it has given.
+	// 0: unknown.
+	Session uint32
+}
+
+// WithSession adds the session of the thread, which must be running.
+func (a Author) WithSession() Author {
+	if a.Thread != 0 {
+		a.Session = sessionOf(a.Thread)
+	}
+	return a
+}
+
+func sessionOf(thread uint32) uint32 {
+	session, err := unix.Getsid(int(thread))
+	if err != nil {
+		return 0
+	}
+	return uint32(session)
+}
+
+// resembles reports whether nothing but their threads tells a and b apart.
+func (a Author) resembles(b Author) bool {
+	sameUser := a.UID == b.UID || a.UID == AnyUser || b.UID == AnyUser
+	return sameUser && (a.Session == b.Session || a.Session == 0 || b.Session == 0)
+}
+
+// either returns an author that resembles both a and b.
+func either(a, b Author) Author {
+	if a.UID != b.UID {
+		a.UID = AnyUser
+	}
+	if a.Thread != b.Thread {
+		a.Thread = 0
+	}
+	if a.Session != b.Session {
+		a.Session = 0
+	}
+	return a
+}

@@ -1,0 +1,65 @@
+package author
+
+import (
+	"os"
+	"testing"
+
+	"github.com/capstan-fs/capstan/client/internal/extent"
+)
+
+// A shell runs a job with a thread and a child, and a sibling. The process 99 has ended.
+func family() *Processes {
+	return &Processes{byThread: map[uint32]process{10: {10, 0, 10}, 20: {20, 10, 10}, 21: {20, 10, 10}, 30: {30, 20, 30},
+		40: {40, 10, 10}, 99: {}}}
+}
+
+func TestWhomALossConcerns(t *testing.T) {
+	job := Author{1, 20, 10}
+	for name, c := range map[string]struct {
+		who          Author
+		lock, change bool
+	}{
+		"a thread":                  {Author{1, 21, 10}, true, true},
+		"a child of another user":   {Author{2, 30, 30}, true, true},
+		"the parent":                {Author{1, 10, 10}, false, true},
+		"a sibling":                 {Author{1, 40, 10}, false, false},
+		"ended":                     {Author{1, 99, 10}, true, true},
+		"ended, of another session": {Author{1, 99, 11}, false, false},
+		"ended, of another user":    {Author{2, 99, 10}, false, false},
+		"ended, its pid reused":     {Author{1, 30, 11}, false, false},
+		"invisible":                 {Author{UID: 1}, true, true},
+	} {
+		covers := func(from, at Order) bool { return Cuts{job: from}.Covers(family(), c.who, at) }
+		if covers(0, 1) != c.lock || covers(5, 6) != c.change || covers(5, 4) {
+			t.Errorf("%s: by a lock %v, by an earlier change %v, by a later one %v", name, covers(0, 1), covers(5, 6), covers(5, 4))
+		}
+	}
+}
+
+func TestALockOutlivesItsLocker(t *testing.T) {
+	for opener, want := range map[uint32]Author{10: {1, 10, 10}, 99: {UID: 1}} {
+		if got := family().Holder(Author{1, 99, 10}, opener); got != want {
+			t.Errorf("opened by %d: the holder is %v, want %v", opener, got, want)
+		}
+	}
+}
+
+func TestReadsThisProcess(t *testing.T) {
+	if got := readProcess(uint32(os.Getpid())); int(got.pid) != os.Getpid() || int(got.parent) != os.Getppid() {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestHistoryIsBoundedAndSpansAllWrites(t *testing.T) {
+	var w Writes
+	for i := range uint64(3 * maxRuns) {
+		w.Add(Run{By: Author{UID: uint32(i % 2)}, At: Order(i + 1), Range: extent.At(i, 1)}, 0, false)
+	}
+	runs := w.Runs(0)
+	if first := runs[0]; len(runs) > maxRuns || first.At != 1 || first.By.UID != AnyUser || first.Range != extent.Between(0, runs[1].Range.Off) {
+		t.Errorf("%d runs, beginning with %+v", len(runs), runs[:2])
+	}
+	if w.Runs(1) != nil {
+		t.Error("the history outlasts a truncation")
+	}
+}

@@ -1,0 +1,45 @@
+package author
+
+import (
+	"maps"
+	"math"
+)
+
+// Order numbers the changes of one client as its programs have seen them succeed, from 1.
+type Order uint64
+
+// Last is the order of a change that has not succeeded yet.
+const Last Order = math.MaxUint64
+
+// Cuts has the point from which each program's changes are lost. 0 stands for the loss of a lock.
+type Cuts map[Author]Order
+
+// Covers reports whether a change is lost. A lost lock concerns its holder and the descendants. A lost
+// change also concerns the ancestors in its session, which may have waited for it.
+func (c Cuts) Covers(p *Processes, by Author, at Order) bool {
+	for loser, from := range c {
+		if at >= from && (p.Within(by, loser) || from > 0 && by.resembles(loser) && p.Within(loser, by)) {
+			return true
+		}
+	}
+	return false
+}
+
+// Add records the loss of a change, and reports whether no earlier loss covers it.
+func (c Cuts) Add(p *Processes, by Author, at Order) bool {
+	if c.Covers(p, by, at) {
+		return false
+	}
+	c[by] = at
+	return true
+}
+
+// AddLock records the loss of a lock, which precedes all unsynced changes of its holder.
+func (c Cuts) AddLock(holder Author) { c[holder] = 0 }
+
+// OfChanges returns the cuts without those of lost locks.
+func (c Cuts) OfChanges() Cuts {
+	c = maps.Clone(c)
+	maps.DeleteFunc(c, func(_ Author, from Order) bool { return from == 0 })
+	return c
+}

@@ -1,0 +1,65 @@
+package author
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/client/internal/extent"
+)
+
+// maxRuns limits the runs of a file. Beyond it, the older half becomes one.
+const maxRuns = 256
+
+// Run is writes of one author to a file, between which the client has changed nothing else.
+type Run struct {
+	By    Author
+	At    Order        // of the first write
+	Range extent.Range // spans all of them
+	Size  uint64       // of the file afterwards
+	Attrs bool         // size or times were set, which no data shows
+}
+
+func (r *Run) absorb(next Run) {
+	r.By = either(r.By, next.By)
+	r.Size = next.Size
+	r.Attrs = r.Attrs || next.Attrs
+	if r.Range.Len() == 0 {
+		r.Range = next.Range
+	} else if next.Range.Len() > 0 {
+		r.Range = extent.Between(min(r.Range.Off, next.Range.Off), max(r.Range.End, next.Range.End))
+	}
+}
+
+// Writes is the recent history of one file. It begins again after a truncation.
+type Writes struct {
+	runs     []Run
+	last     Order
+	truncSeq uint32
+}
+
+// Add records a write. With clean, all earlier ones are durable.
+func (w *Writes) Add(write Run, truncSeq uint32, clean bool) {
+	if clean || truncSeq != w.truncSeq {
+		w.runs = w.runs[:0]
+		w.truncSeq = truncSeq
+	}
+	if len(w.runs) == maxRuns {
+		for _, old := range w.runs[1 : maxRuns/2] {
+			w.runs[0].absorb(old)
+		}
+		w.runs = slices.Delete(w.runs, 1, maxRuns/2)
+	}
+	if n := len(w.runs); n > 0 && w.runs[n-1].By == write.By && write.At == w.last+1 {
+		w.runs[n-1].absorb(write)
+	} else {
+		w.runs = append(w.runs, write)
+	}
+	w.last = write.At
+}
+
+// Runs returns a copy of the history, oldest first. w may be nil.
+func (w *Writes) Runs(truncSeq uint32) []Run {
+	if w == nil || truncSeq != w.truncSeq {
+		return nil
+	}
+	return slices.Clone(w.runs)
+}

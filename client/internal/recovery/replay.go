@@ -1,0 +1,180 @@
+package recovery
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/client/internal/delegation"
+	"github.com/capstan-fs/capstan/client/internal/holders"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A step is a change that a program has seen succeed: a request, or a run of writes.
+type step struct {
+	by     author.Author
+	at     author.Order
+	change *strandedChange // or else
+	file   *strandedFile
+}
+
+// replay restores each program's changes in their order, up to the first that is lost. It first finds
+// the losses that it can find without changing anything.
+func (r *reclaim) replay(o *op.Op) {
+	steps, unborn := r.steps(), r.unborn()
+	files := slices.Collect(maps.Values(r.files))
+	existing := slices.DeleteFunc(slices.Clone(files), func(f *strandedFile) bool { return unborn[f.in.Ino] })
+	r.eachFile(o, existing, r.restoreLocks)
+	for _, x := range r.releases {
+		if !unborn[x.ino] {
+			r.checkRelease(o, x, steps)
+		}
+	}
+	if len(steps) > 1 {
+		r.eachFile(o, existing, r.checkData)
+	}
+	var due []*strandedFile
+	for _, s := range steps {
+		// Data goes back in parallel, and at the latest before a request that could destroy its source.
+		if s.change != nil && !delegation.MakesInode(s.change.call.Req.Op) {
+			r.eachFile(o, due, r.restore)
+			due = nil
+		}
+		if r.over() {
+			return
+		}
+		r.spreadCuts()
+		switch lost := r.cuts.Covers(r.processes, s.by, s.at); {
+		case s.change != nil && lost:
+			r.loseChange(s.change)
+		case s.change != nil:
+			r.replayChange(o, s.change)
+		case !lost:
+			if !s.file.hasDue() {
+				due = append(due, s.file)
+			}
+			s.file.due++
+		}
+	}
+	r.eachFile(o, files, r.restore)
+}
+
+func (r *reclaim) steps() (steps []step) {
+	var unanswered []*strandedChange // and applied
+	for _, ch := range r.changes {
+		if ch.pending() {
+			by, at := ch.call.Author()
+			steps = append(steps, step{by: by, at: at, change: ch})
+			for _, in := range ch.inodes {
+				if f := r.files[in]; f != nil {
+					f.discarded = false
+				}
+			}
+		} else if !ch.acknowledged && ch.applied() {
+			unanswered = append(unanswered, ch)
+		}
+	}
+	for in, f := range r.files {
+		f.discarded = f.discarded || slices.ContainsFunc(unanswered, func(ch *strandedChange) bool { return ch.removes(in.Location()) })
+		f.dropStoredRuns()
+		for _, run := range f.runs {
+			steps = append(steps, step{by: run.By, at: run.At, file: f})
+		}
+	}
+	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
+	return steps
+}
+
+// unborn returns the files that have yet to be created again.
+func (r *reclaim) unborn() map[wire.Ino]bool {
+	unborn := map[wire.Ino]bool{}
+	for _, ch := range r.changes {
+		if req := ch.call.Req; ch.pending() && session.MakesFile(req.Op) {
+			unborn[req.GivenIno] = true
+		}
+	}
+	return unborn
+}
+
+func (r *reclaim) restoreLocks(o *op.Op, f *strandedFile) {
+	if f.unlocked && r.relock(o, f) != nil && !r.over() {
+		r.lose(f)
+	}
+}
+
+// checkData gives up the data of a file that another client has changed.
+func (r *reclaim) checkData(o *op.Op, f *strandedFile) {
+	if !f.unstored || len(f.runs) == 0 || r.covers(f.runs[0]) {
+		return
+	}
+	if (r.refresh(o, f) != nil || r.claim(o, f, nil) != nil) && !r.over() {
+		r.lose(f)
+	}
+}
+
+func (r *reclaim) replayChange(o *op.Op, ch *strandedChange) {
+	err := r.repeat(o, ch)
+	if r.over() {
+		return
+	}
+	if err != nil {
+		r.loseChange(ch)
+	}
+	if f := r.files[ch.inodes[2]]; f != nil && session.MakesFile(ch.call.Req.Op) {
+		r.restoreLocks(o, f)
+	}
+}
+
+func (r *reclaim) covers(run author.Run) bool { return r.cuts.Covers(r.processes, run.By, run.At) }
+
+// cut gives up a program's changes from a point on.
+func (r *reclaim) cut(by author.Author, at author.Order) {
+	if r.cuts.Add(r.processes, by, at) {
+		r.spreadDue = true
+	}
+}
+
+// spreadCuts extends the cuts to the writes that cannot be separated from lost ones in the same file.
+func (r *reclaim) spreadCuts() {
+	for r.spreadDue {
+		r.spreadDue = false
+		for _, f := range r.files {
+			for _, run := range lostRuns(f.runs[f.due:], r.covers) {
+				r.cut(run.By, run.At)
+			}
+		}
+	}
+}
+
+// A release is that of an exclusive lock which the evicted session may still have had.
+type release struct {
+	holders.Release
+	ino  wire.Ino
+	rank *evictedSession
+}
+
+func (r *reclaim) takeRelease(in *inode.Inode) {
+	if x, found := in.Holders.Unconfirmed(); found {
+		r.releases = append(r.releases, release{Release: x, ino: in.Ino, rank: r.ranks[in.At]})
+		in.Holders.ConfirmRelease()
+	}
+}
+
+// checkRelease gives up the changes under a released lock, if another client has had the lock since. The
+// rank judges the reclaim of an unlock like that of an exclusive lock, and this one has no other effect.
+func (r *reclaim) checkRelease(o *op.Op, x release, steps []step) {
+	const nobody = 1<<64 - 1
+	if !slices.ContainsFunc(steps, func(s step) bool { return s.at <= x.At && r.processes.Within(s.by, x.By) }) {
+		return
+	}
+	unlock := wire.FileLock{Type: wire.LockUnlock, Owner: nobody, Flock: x.Lock.Flock, Start: x.Lock.Start, End: x.Lock.End}
+	req := &wire.Request{Op: wire.OpSetlk, Flags: wire.ReqReclaim, Ino: x.ino, Lock: unlock}
+	if r.ask(o, x.rank, r.newCall(req, nil)) != nil && !r.over() {
+		r.cuts.AddLock(x.By)
+		r.spreadDue = true
+	}
+}

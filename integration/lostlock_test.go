@@ -1,0 +1,94 @@
+package integration
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
+)
+
+// startInterpreter runs a command that ends in a shell. The result runs a line there, and wants its output
+// to contain a text. A line that succeeds prints "ok".
+func startInterpreter(t *testing.T, dir string, command ...string) func(line, want string) {
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C")
+	input, inputErr := cmd.StdinPipe()
+	output, outputErr := cmd.StdoutPipe()
+	must(t, errors.Join(inputErr, outputErr, cmd.Start()))
+	t.Cleanup(func() { t.Logf("%v ends: %v", command, errors.Join(input.Close(), cmd.Wait())) })
+	answers := bufio.NewReader(output)
+	return func(line, want string) {
+		t.Helper()
+		_, err := fmt.Fprintf(input, "{ %s; } 2>&1 && echo ok; printf '\\0'\n", line)
+		must(t, err)
+		if got, err := answers.ReadString(0); err != nil || !strings.Contains(got, want) {
+			t.Fatalf("%v: %s prints %q (%v), want %q", command, line, got, err, want)
+		}
+	}
+}
+
+func TestLostLockStopsItsProgramAcrossTakeovers(t *testing.T) {
+	harness.Need(t, "flock")
+	harness.Need(t, "unshare")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{c, c.Mount("-o", "restart"), c.Mount()}
+	script := startInterpreter(t, s.mnt, "bash")
+	pod := startInterpreter(t, s.mnt, "unshare", "--pid", "--fork", "flock", "pod.lock", "bash")
+	bystander := startInterpreter(t, s.mnt, "bash")
+	script("exec 9>script.lock && flock 9 && echo synced >guarded", "ok") // the process that locks then ends
+	pod("true", "ok")
+	s.takeOver(t)
+
+	c.Must("blocklist", "add", s.process(t).Client)
+	saysEventually(t, c, []string{"script.lock", "pod.lock"}, "lost", s.mnt)
+	check := func() {
+		t.Helper()
+		for _, line := range []string{"true >guarded", "echo more >>guarded", "truncate -s 1 guarded", "rm guarded",
+			"mv guarded moved", "chmod 0 guarded", "mkdir new", "ln guarded link"} {
+			script(line, "Input/output error")
+			pod(line, "Input/output error")
+		}
+		pod(`[ "$(cat guarded)" = synced ]`, "ok")
+		bystander("echo data >other && rm other", "ok")
+	}
+	check()
+	s.takeOver(t)
+	check()
+	s.crash(t)
+	check()
+	script("exec 9>&- && echo again >guarded", "ok")
+	pod("rm guarded", "Input/output error")
+}
+
+func TestAbsentClientIsListedAndCanBeFenced(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
+	a, b := c.Mount("--dirty-expire", "1m"), c.Mount()
+	writer := startInterpreter(t, a, "bash")
+	writer("exec 8>f && sync f && echo unsynced >&8", "ok")
+	pid := server(t, c, a)
+	stopProcess(t, pid)
+	resume := func() { must(t, syscall.Kill(pid, syscall.SIGCONT)) }
+	defer resume()
+	expectEmpty := func() {
+		t.Helper()
+		if got, err := os.ReadFile(b + "/f"); err != nil || len(got) > 0 {
+			t.Fatalf("the file has %q: %v", got, err)
+		}
+	}
+	expectEmpty()
+	absent := regexp.MustCompile(`(client\.\S+) .*` + regexp.QuoteMeta(a) + ` .* absent `)
+	testkit.Await(t, "the absent client in the list", func() bool { return absent.MatchString(c.Must("sessions")) })
+	c.Must("blocklist", "add", absent.FindStringSubmatch(c.Must("sessions"))[1])
+	testkit.Await(t, "the end of its claims", func() bool { return !absent.MatchString(c.Must("sessions")) })
+	resume()
+	saysEventually(t, c, []string{a + "/f"}, "lost", a)
+	expectEmpty()
+}
