@@ -71,7 +71,7 @@ func TestHealthSaysWhyAnOSDEnded(t *testing.T) {
 	if out, err := c.Run("osd", "--id", "1", "--data", dir); err == nil {
 		t.Fatalf("the OSD has started: %s", out)
 	}
-	says("it was stopped; it cannot start: ", "store.json")
+	says("it was stopped; it cannot start: ", "store.json", "every PG has a copy on a running OSD")
 	if err := os.Rename(manifest+".away", manifest); err != nil {
 		t.Fatal(err)
 	}

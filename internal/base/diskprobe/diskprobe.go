@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,7 +26,7 @@ const (
 // Probe holds the results for one daemon. The zero value has none.
 type Probe struct {
 	mu      sync.Mutex // never held during I/O
-	began   time.Time  // of the write under way; zero: none
+	began   time.Time  // of the write under way, or of the first that the disk has failed; zero: none
 	latency time.Duration
 }
 
@@ -40,7 +41,8 @@ func (p *Probe) Times() (wait, latency time.Duration) {
 }
 
 // Run probes the file system of dir until ctx ends. If device is not empty, it also reads and flushes
-// that. A write that fails has not hung, so it is only logged: the daemon's own writes will fail too.
+// that. A write that the disk fails counts as under way until a later one ends otherwise, so a dead
+// disk looks like one that hangs. Other errors, such as a full file system, are only logged.
 func (p *Probe) Run(ctx context.Context, dir, device string, log zerolog.Logger) {
 	d := disk{dir: dir, devicePath: device}
 	defer func() {
@@ -63,15 +65,26 @@ func (p *Probe) Run(ctx context.Context, dir, device string, log zerolog.Logger)
 }
 
 func (p *Probe) measure(operation func() error) error {
+	began := time.Now()
 	p.mu.Lock()
-	p.began = time.Now()
+	if p.began.IsZero() {
+		p.began = began
+	}
 	p.mu.Unlock()
 	err := operation()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.latency = time.Since(p.began)
-	p.began = time.Time{}
+	p.latency = time.Since(began)
+	if !slices.ContainsFunc(diskFaults, func(fault error) bool { return errors.Is(err, fault) }) {
+		p.began = time.Time{}
+	}
 	return err
+}
+
+// diskFaults are the errors of a failed or detached device, and of a file system that has shut down.
+var diskFaults = []error{
+	unix.EIO, unix.EROFS, unix.ENXIO, unix.ENODEV, unix.EUCLEAN, unix.EBADMSG,
+	unix.ENODATA, unix.ENOLINK, unix.EREMOTEIO, unix.ETIMEDOUT,
 }
 
 // disk opens what it needs at the first probe that gets so far.

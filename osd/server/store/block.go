@@ -81,7 +81,8 @@ func checkHeader(f crashdisk.File, name, magic string, id wire.UUID) (int64, err
 	return size, nil
 }
 
-const giveUp = "the store cannot be opened: remove the directory and start this OSD again, it is refilled from its replicas"
+// giveUp never advises deleting: a store cannot know whether its data has other copies.
+const giveUp = "keep this store until `capstan health` says that it can be replaced"
 
 // growBlockFile gives the block file up to want bytes behind its header, if that is more than it
 // has, and returns what it has then. Its head says how long it was made; a longer file is one

@@ -136,8 +136,8 @@ func prepare(dir crashdisk.FS, makeMeta func() error, o Options) (sp super, made
 			case !ours:
 				return sp, false, fmt.Errorf("%w: it holds %q but no %s; give an empty directory", ErrForeign, n, superName)
 			case !has[makingName]:
-				return sp, false, fmt.Errorf("%w: %s is missing beside %q; put it back (its uuid is in the first block of %s) or remove the directory to give this store up",
-					ErrCorrupt, superName, n, blockName)
+				return sp, false, fmt.Errorf("%w: %s is missing beside %q; put it back (its uuid is in the first block of %s), or %s",
+					ErrCorrupt, superName, n, blockName, giveUp)
 			}
 		}
 		if !o.Create {
@@ -220,7 +220,7 @@ func readAll(dir crashdisk.FS, name string) ([]byte, error) {
 func open(dir crashdisk.FS, name string) (crashdisk.File, error) {
 	f, err := dir.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: %s is missing; the store cannot be used without it: remove the directory to give this store up (its replicas have the data)", ErrCorrupt, name)
+		return nil, fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, name, giveUp)
 	}
 	return f, err
 }

@@ -63,9 +63,8 @@ func (c *Check) add(f Finding) {
 	}
 }
 
-// Do is what helps against what was found: replicas of everything are elsewhere.
+// Do is what helps against what was found.
 func (c *Check) Do() string {
-	const again = "see that its PGs have other members (`capstan pg ls`), then remove the directory and start the OSD on an empty one: it is filled again"
 	values := false
 	for _, f := range c.Findings {
 		switch f.Kind {
@@ -73,14 +72,14 @@ func (c *Check) Do() string {
 		case BadValue:
 			values = true
 		default:
-			return again
+			return giveUp
 		}
 	}
 	switch {
 	case c.Found == 0:
 		return ""
 	case values:
-		return "start the OSD, then `capstan pg deep-scrub all`: damaged data and omap values are replaced by good copies. If it does not start, " + again
+		return "start the OSD, then `capstan pg deep-scrub all`: damaged data and omap values are replaced by good copies. If it does not start, " + giveUp
 	}
 	return "start the OSD, then `capstan pg deep-scrub all`: damaged blocks are replaced by good copies"
 }

@@ -161,7 +161,7 @@ func TestFsckNamesWhatIsWrong(t *testing.T) {
 			}) {
 				t.Errorf("found: %+v", got.Findings)
 			}
-			if heals := strings.Contains(got.Do(), "deep-scrub"); heals != (c.kind == BadData || c.kind == BadValue) || c.kind != BadData && !strings.Contains(got.Do(), "remove the directory") {
+			if heals := strings.Contains(got.Do(), "deep-scrub"); heals != (c.kind == BadData || c.kind == BadValue) || c.kind != BadData && !strings.Contains(got.Do(), giveUp) {
 				t.Errorf("what to do: %q", got.Do())
 			}
 			s, err := Open(dir, tight())

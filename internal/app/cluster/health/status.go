@@ -122,6 +122,7 @@ func fetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if err := s.fetchCoding(ctx, m, dump); err != nil {
 		return nil, err
 	}
+	s.adviseOnDisks()
 	if dump, err = connect.MonCommand(ctx, m, "osd", "df"); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,47 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+)
+
+// adviseOnDisks adds to each OSD_DOWN whether the cluster can do without the OSD's disk.
+func (s *Status) adviseOnDisks() {
+	advice := "; if its store is damaged, it can be replaced: every PG has a copy on a running OSD"
+	if reason := s.whyDisksAreNeeded(); reason != "" {
+		advice = "; keep its disk, which may have the last copy of some data: " + reason
+	}
+	for _, list := range [][]Warning{s.Warnings, s.ofMaps} {
+		for i := range list {
+			if list[i].Code == "OSD_DOWN" {
+				list[i].Do += advice
+			}
+		}
+	}
+}
+
+// whyDisksAreNeeded names data that the running OSDs lack, or is empty. The answer holds for all OSDs
+// that are down, since the map does not say which of them are former members with an older copy.
+func (s *Status) whyDisksAreNeeded() string {
+	om, unserved := s.maps.OSD, 0
+	for _, pg := range om.PGs {
+		if !slices.ContainsFunc(pg.InSync, om.IsUp) {
+			unserved++
+		}
+	}
+	if unserved > 0 {
+		return fmt.Sprintf("%d PGs have no copy on a running OSD", unserved)
+	}
+	for _, c := range s.Coding {
+		if c.Lost > 0 || c.SpareOSDs < 0 {
+			return fmt.Sprintf("pool %s has too few shards on running OSDs", c.Pool)
+		}
+		if !c.Counted {
+			return fmt.Sprintf("the shards of pool %s are still being counted", c.Pool)
+		}
+	}
+	if len(s.damaged) > 0 {
+		return "some objects have no good copy on a running OSD"
+	}
+	return ""
+}

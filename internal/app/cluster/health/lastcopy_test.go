@@ -1,0 +1,46 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func TestADiskIsReplaceableOnlyIfRunningOSDsHaveAllData(t *testing.T) {
+	coded := func(counted bool, spare int32) func(*Status) {
+		return func(s *Status) {
+			var c mon.PoolCoding
+			c.Counted = counted
+			c.SpareOSDs = spare
+			s.Coding = append(s.Coding, c)
+		}
+	}
+	const keep, replace = "keep its disk", "can be replaced"
+	for name, c := range map[string]struct {
+		change func(*Status)
+		want   string
+	}{
+		"another replica runs":   {func(*Status) {}, replace},
+		"the other is down":      {func(s *Status) { s.maps.OSD.OSDs[1] = clustermap.OSD{ID: 1} }, keep},
+		"the other was replaced": {func(s *Status) { s.maps.OSD.OSDs[1] = clustermap.OSD{ID: 1, Up: true, UUID: wire.UUID{9}} }, keep},
+		"the other is damaged":   {func(s *Status) { s.damaged = []Damage{{Object: "o"}} }, keep},
+		"enough shards":          {coded(true, 0), replace},
+		"too few shards":         {coded(true, -1), keep},
+		"uncounted shards":       {coded(false, 0), keep},
+	} {
+		s := &Status{Warnings: []Warning{{Code: "OSD_DOWN"}}, ofMaps: []Warning{{Code: "OSD_DOWN"}}}
+		s.maps.OSD = &clustermap.OSDMap{
+			OSDs: map[wire.OSDID]clustermap.OSD{0: {}, 1: {ID: 1, Up: true}},
+			PGs:  map[wire.PGID]clustermap.PGConfig{{}: {InSync: []clustermap.Member{{ID: 0}, {ID: 1}}}},
+		}
+		c.change(s)
+		s.adviseOnDisks()
+		if !strings.Contains(s.Warnings[0].Do, c.want) || !slices.Equal(s.Warnings, s.ofMaps) {
+			t.Errorf("%s: %v and %v, want %q", name, s.Warnings, s.ofMaps, c.want)
+		}
+	}
+}
