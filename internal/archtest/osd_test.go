@@ -44,6 +44,7 @@ func init() {
 	for _, pkg := range []string{"osd", "osd/internal/blockmap", "osd/internal/coder"} {
 		allowed[pkg] = append(allowed[pkg], "internal/base/frames")
 	}
+	allowed["osd/internal/coder"] = append(allowed["osd/internal/coder"], "internal/base/lostdata")
 	for _, pkg := range []string{"osd", "osd/internal/object"} {
 		allowed[pkg] = append(allowed[pkg], "internal/base/layers", "internal/base/lostdata")
 	}

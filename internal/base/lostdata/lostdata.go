@@ -6,6 +6,7 @@ package lostdata
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -134,4 +135,32 @@ func (r Ranges) Bytes() (n uint64) {
 		n += e.Len
 	}
 	return n
+}
+
+// Touches reports whether r has any of the n bytes from off on.
+func (r Ranges) Touches(off, n uint64) bool {
+	i := sort.Search(len(r), func(i int) bool { return end(r[i]) > off })
+	return n > 0 && i < len(r) && r[i].Off < off+n
+}
+
+// InAtLeast returns the bytes that n or more of the sets have. n must be positive.
+func InAtLeast(n int, sets ...Ranges) (common Ranges) {
+	var bounds []uint64
+	for _, e := range slices.Concat(sets...) {
+		bounds = append(bounds, e.Off, end(e))
+	}
+	slices.Sort(bounds)
+	bounds = slices.Compact(bounds)
+	for i := 1; i < len(bounds); i++ {
+		count := 0
+		for _, r := range sets {
+			if r.Touches(bounds[i-1], 1) {
+				count++
+			}
+		}
+		if count >= n {
+			common = append(common, Between(bounds[i-1], bounds[i])...)
+		}
+	}
+	return common.Union(nil)
 }

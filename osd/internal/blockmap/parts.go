@@ -1,6 +1,10 @@
 package blockmap
 
-import "github.com/capstan-fs/capstan/internal/base/frames"
+import (
+	"iter"
+
+	"github.com/capstan-fs/capstan/internal/base/frames"
+)
 
 // Where the bytes of a generation lie in its data shards. The shards of a compressed generation are
 // cut from its packed frames.
@@ -43,8 +47,25 @@ func (m *Map) Parts(off, end uint64) (parts []Part) {
 	return parts
 }
 
-// Segment returns the longest range around off whose bytes all need the same shards, so that it can
-// be read wholly or not at all. A frame that spans shards is a segment of its own.
+// Units cuts [off, end) into the ranges that are read wholly or not at all: blocks, or frames.
+func (m *Map) Units(off, end uint64) iter.Seq2[uint64, uint64] {
+	size := uint64(blockBytes)
+	if m.Compressed() {
+		size = uint64(m.Frames.FrameBytes)
+	}
+	return func(yield func(uint64, uint64) bool) {
+		for at := off; at < end; {
+			next := min(at/size*size+size, end)
+			if !yield(at, next) {
+				return
+			}
+			at = next
+		}
+	}
+}
+
+// Segment returns the longest range around off whose bytes all need the same shards.
+// A frame that spans shards is a segment of its own.
 func (m *Map) Segment(off uint64) (from, to uint64) {
 	shardBytes := m.ShardBytes()
 	if m.Compressed() {

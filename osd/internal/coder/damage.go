@@ -1,8 +1,10 @@
 package coder
 
 import (
+	"maps"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -18,6 +20,7 @@ type damage struct {
 	name   string
 	blocks *blockmap.Map
 	ids    []wire.Version
+	bad    map[wire.Version]lostdata.Ranges // by id: the bytes that are known to be unreadable
 	pause  backoff
 }
 
@@ -42,18 +45,37 @@ func (c *Coder) dueDamage() *damage {
 	return nil
 }
 
-// noteDamage queues a shard for rebuilding. It reports false if the object no longer needs it.
-func (c *Coder) noteDamage(name string, id wire.Version) bool {
+// wholeShard covers a shard of any size.
+func wholeShard() lostdata.Ranges { return lostdata.Between(0, wire.MaxObjectBytes) }
+
+// badRanges returns the bytes of a shard that a failed read shows to be unusable.
+func badRanges(r *wire.ShardReply) lostdata.Ranges {
+	if bad := lostdata.Ranges(nil).Union(r.Bad); r.Status == wire.ShardCorrupt && len(bad) > 0 {
+		return bad.Blocks()
+	}
+	return wholeShard()
+}
+
+// noteDamage queues a shard for rebuilding. If all of it was read, bad replaces what was known. It
+// reports false if the object no longer needs the shard.
+func (c *Coder) noteDamage(name string, id wire.Version, bad lostdata.Ranges, readAll bool) bool {
 	m := c.stateOf(name).blocks
 	if !m.Names(id) {
 		return false
 	}
 	d := c.damageOf(name)
 	if d == nil && len(c.damage) < maxDamaged {
-		d = &damage{name: name, blocks: m}
+		d = &damage{name: name, blocks: m, bad: map[wire.Version]lostdata.Ranges{}}
 		c.damage = append(c.damage, d)
 	}
-	if d != nil && !slices.Contains(d.ids, id) {
+	if d == nil {
+		return true
+	}
+	if !readAll {
+		bad = bad.Union(d.bad[id])
+	}
+	d.bad[id] = bad
+	if !slices.Contains(d.ids, id) {
 		d.ids, d.pause = append(d.ids, id), backoff{}
 	}
 	return true
@@ -67,6 +89,7 @@ func (c *Coder) updateDamage(name string, m *blockmap.Map, sound ...wire.Version
 	}
 	d.blocks = m
 	d.ids = slices.DeleteFunc(d.ids, func(id wire.Version) bool { return !m.Names(id) || slices.Contains(sound, id) })
+	maps.DeleteFunc(d.bad, func(id wire.Version, _ lostdata.Ranges) bool { return !slices.Contains(d.ids, id) })
 	if len(d.ids) == 0 {
 		c.damage = slices.DeleteFunc(c.damage, func(other *damage) bool { return other == d })
 	}
@@ -127,7 +150,7 @@ func (c *Coder) check(t *task, m *blockmap.Map) {
 			switch s := m.Shards[i]; {
 			case k.reply == nil || !c.env.Map.IsUp(s.Holder):
 			case k.reply.Status != wire.ShardOK || k.reply.CRC != s.CRC:
-				if c.noteDamage(t.name, s.ID) {
+				if c.noteDamage(t.name, s.ID, badRanges(k.reply), true) {
 					c.scrub.Bad++
 				}
 			case use == wire.ShardForVerify:

@@ -20,6 +20,10 @@ import (
 func (c *Coder) fetchFrames(p object.Piece, m *blockmap.Map, then func(object.Piece)) {
 	parts := m.Parts(p.Off, p.End)
 	expand := func(stored [][]byte, err error, next func(object.Piece)) {
+		if partial, ok := errors.AsType[*partialError](err); ok && len(parts) == 1 {
+			c.salvage(p, m, partial, next)
+			return
+		}
 		got := p
 		got.Err = err
 		if err != nil {

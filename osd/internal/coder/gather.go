@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
@@ -64,6 +65,10 @@ func (c *Coder) Fetch(needs []object.Piece, then func([]object.Piece)) bool {
 			if err == nil {
 				p.Data = shards[index]
 			}
+			if partial, ok := errors.AsType[*partialError](err); ok {
+				c.salvage(p, m, partial, arrived)
+				return
+			}
 			p.Err = err
 			arrived(p)
 		})
@@ -72,6 +77,7 @@ func (c *Coder) Fetch(needs []object.Piece, then func([]object.Piece)) bool {
 }
 
 // gather reads the same range of some shards. It decodes those that it cannot read from K others.
+// If fewer have the whole range, it goes on row by row (rows.go).
 type gather struct {
 	name   string
 	m      *blockmap.Map
@@ -84,6 +90,7 @@ type gather struct {
 	calls  []*call
 	shards [][]byte
 	failed []bool
+	gaps   []lostdata.Ranges // of the failed shards whose other bytes have arrived
 	then   func([][]byte, error)
 }
 
@@ -105,6 +112,7 @@ func (c *Coder) gather(g *gather, then func([][]byte, error)) {
 	n := len(g.m.Shards)
 	g.c, g.x, g.then = c, c.newExchange(), then
 	g.calls, g.shards, g.failed = make([]*call, n), make([][]byte, n), make([]bool, n)
+	g.gaps = make([]lostdata.Ranges, n)
 	g.x.poll = g.poll
 	g.poll()
 }
@@ -169,7 +177,9 @@ func (g *gather) poll() {
 		g.x.close()
 		g.then(g.shards, nil)
 	case g.enough(received):
-		g.decode()
+		g.decode(func() error { return g.m.Code().Rebuild(g.shards, g.wanted) })
+	case g.hasGaps() && !g.enough(unasked):
+		g.pollRows(waitsFor, patienceNs)
 	case !g.enough(out):
 		g.fail(object.ErrShardsLost)
 	case !g.enough(down):
@@ -189,24 +199,29 @@ func (g *gather) takeReplies() {
 		whole := g.n == g.m.ShardBytes()
 		if k.reply.Status == wire.ShardOK && uint64(len(k.data)) == g.n && (!whole || k.reply.CRC == g.m.Shards[i].CRC) {
 			g.shards[i] = k.data
-		} else {
-			g.failed[i] = true
-			g.c.noteDamage(g.name, g.m.Shards[i].ID)
+			continue
+		}
+		bad := badRanges(k.reply)
+		g.failed[i] = true
+		g.c.noteDamage(g.name, g.m.Shards[i].ID, bad, whole)
+		if len(k.reply.Bad) > 0 && uint64(len(k.data)) == g.n {
+			g.gaps[i] = bad.Within(g.off, g.n)
 		}
 	}
 }
 
-func (g *gather) askMore() {
-	ask := func(i int) {
-		if s := g.m.Shards[i]; g.state(i) == unasked {
-			g.calls[i] = g.c.askShard(g.x, g.name, s, g.off, g.n, g.use)
-		}
+func (g *gather) ask(i int) {
+	if g.state(i) == unasked {
+		g.calls[i] = g.c.askShard(g.x, g.name, g.m.Shards[i], g.off, g.n, g.use)
 	}
+}
+
+func (g *gather) askMore() {
 	for _, i := range g.wanted {
-		ask(i)
+		g.ask(i)
 	}
 	for i := 0; i < len(g.shards) && !g.allWanted(asked) && g.count(asked) < g.m.K; i++ {
-		ask(i)
+		g.ask(i)
 	}
 }
 
@@ -217,11 +232,12 @@ func (c *Coder) askShard(x *exchange, name string, s blockmap.Shard, off, n uint
 	})
 }
 
-func (g *gather) decode() {
+// decode runs rebuild outside the core, and checks the result.
+func (g *gather) decode(rebuild func() error) {
 	g.x.close()
 	var err error
 	g.c.Disk.Read(sched.Urgent, func() {
-		if err = g.m.Code().Rebuild(g.shards, g.wanted); err != nil || g.n != g.m.ShardBytes() {
+		if err = rebuild(); err != nil || g.n != g.m.ShardBytes() {
 			return
 		}
 		for _, i := range g.wanted {

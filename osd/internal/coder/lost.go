@@ -3,6 +3,7 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -38,7 +39,7 @@ func (c *Coder) lostNames(count uint64) []string {
 	}
 	names := slices.Clone(c.lost)
 	for _, d := range c.damage {
-		if len(names) < maxLostNames && len(c.sound(d.blocks.Shards, d.ids, down)) < d.blocks.K && !slices.Contains(names, d.name) {
+		if len(names) < maxLostNames && len(c.sound(d.blocks.Shards, c.worstRow(d, down), down)) < d.blocks.K && !slices.Contains(names, d.name) {
 			names = append(names, d.name)
 		}
 	}
@@ -57,9 +58,40 @@ func (c *Coder) StrandedRanges(name string) []wire.Extent {
 	return readable
 }
 
-// divideLost divides the coded bytes of an object that has too few shards left to rebuild any. Those
-// of the missing data shards are lost, and the others are readable.
-func (c *Coder) divideLost(name string) (lost, readable []wire.Extent) {
+// unusable returns the bytes that each shard is known to lack. A shard whose holder is in a worse
+// state than the given one lacks all. The damage may be nil.
+func (c *Coder) unusable(m *blockmap.Map, d *damage, worst sourceState) []lostdata.Ranges {
+	lacks := make([]lostdata.Ranges, len(m.Shards))
+	for i, s := range m.Shards {
+		if c.holderState(s.Holder) > worst {
+			lacks[i] = wholeShard()
+		} else if d != nil {
+			lacks[i] = d.bad[s.ID]
+		}
+	}
+	return lacks
+}
+
+// worstRow lists the damaged shards in the row that has the fewest usable ones. The damage may be nil.
+func (c *Coder) worstRow(d *damage, worst sourceState) []wire.Version {
+	if d == nil {
+		return nil
+	}
+	if len(d.ids) == 1 {
+		return d.ids
+	}
+	lacks := c.unusable(d.blocks, d, worst)
+	for n := len(lacks); n > 0; n-- {
+		if rows := lostdata.InAtLeast(n, lacks...); len(rows) > 0 {
+			return slices.DeleteFunc(slices.Clone(d.ids), func(id wire.Version) bool { return !d.bad[id].Touches(rows[0].Off, 1) })
+		}
+	}
+	return nil
+}
+
+// divideLost divides the coded bytes of an object that has rows with fewer than K blocks. The missing
+// data blocks of those rows are lost, with the frames that touch them. The others are readable.
+func (c *Coder) divideLost(name string) (lost, readable lostdata.Ranges) {
 	if !c.Lost(name) {
 		return nil, nil
 	}
@@ -67,18 +99,22 @@ func (c *Coder) divideLost(name string) (lost, readable []wire.Extent) {
 	if err != nil {
 		return []wire.Extent{{Len: wire.MaxObjectBytes}}, nil
 	}
-	missing := func(p blockmap.Part) bool {
-		return len(c.sound(m.Shards[p.Shard:p.Shard+1], c.damagedIDs(name), down)) == 0
+	lacks := c.unusable(m, c.damageOf(name), down)
+	undecodable := lostdata.InAtLeast(m.M+1, lacks...)
+	for i := range lacks {
+		lacks[i] = lostdata.InAtLeast(2, lacks[i], undecodable)
 	}
-	for from, to := range m.Runs(0, m.Size) {
-		run := wire.Extent{Off: from, Len: to - from}
-		if slices.ContainsFunc(m.Parts(from, to), missing) {
-			lost = append(lost, run)
-		} else {
-			readable = append(readable, run)
+	missing := func(p blockmap.Part) bool { return lacks[p.Shard].Touches(p.Off, p.Len) }
+	for off, end := range m.Runs(0, m.Size) {
+		for from, to := range m.Units(off, end) {
+			if slices.ContainsFunc(m.Parts(from, to), missing) {
+				lost = append(lost, lostdata.Between(from, to)...)
+			} else {
+				readable = append(readable, lostdata.Between(from, to)...)
+			}
 		}
 	}
-	return lost, readable
+	return lost.Union(nil), readable.Union(nil)
 }
 
 // MayReturn reports whether a lost object has shards on OSDs that are out, but still have their disks.

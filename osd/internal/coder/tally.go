@@ -112,15 +112,15 @@ func (c *Coder) leastSpare() int {
 		note(len(c.sound(g.shards, nil, unasked)) - g.code.K)
 	}
 	if d := c.dueDamage(); d != nil {
-		note(len(c.sound(d.blocks.Shards, d.ids, unasked)) - d.blocks.K)
+		note(len(c.sound(d.blocks.Shards, c.worstRow(d, unasked), unasked)) - d.blocks.K)
 	}
 	return least
 }
 
-// Lost reports whether an object has fewer than K shards that are up or expected back.
+// Lost reports whether a row of an object has fewer than K good blocks on OSDs that are up or expected back.
 func (c *Coder) Lost(name string) bool {
 	m, err := c.Objects.BlockMap(name)
-	return err != nil || m != nil && len(c.sound(m.Shards, c.damagedIDs(name), down)) < m.K
+	return err != nil || m != nil && len(c.sound(m.Shards, c.worstRow(c.damageOf(name), down), down)) < m.K
 }
 
 // spareDomains is how many failure domains may fail, the worst ones, with k of the holders left.
@@ -156,10 +156,10 @@ func (c *Coder) Stat() *wire.CodingStat {
 		s.Waits = c.obstacle(expand)
 	}
 	// judge returns whether such objects are degraded, and whether they are lost.
-	judge := func(k int, shards []blockmap.Shard, damaged []wire.Version) (bool, bool) {
-		up := c.sound(shards, damaged, unasked)
+	judge := func(k int, shards []blockmap.Shard, d *damage) (bool, bool) {
+		up := c.sound(shards, c.worstRow(d, unasked), unasked)
 		s.SpareOSDs, s.SpareDomains = min(s.SpareOSDs, int32(len(up)-k)), min(s.SpareDomains, c.spareDomains(up, k))
-		return len(up) < len(shards), len(c.sound(shards, damaged, down)) < k
+		return len(up) < len(shards), len(c.sound(shards, c.worstRow(d, down), down)) < k
 	}
 	count := func(sum *uint64, n int64, when bool) {
 		if when {
@@ -176,7 +176,7 @@ func (c *Coder) Stat() *wire.CodingStat {
 	}
 	for _, d := range c.damage { // unless its group has counted it
 		wasDegraded, wasLost := judge(d.blocks.K, d.blocks.Shards, nil)
-		_, lost := judge(d.blocks.K, d.blocks.Shards, d.ids)
+		_, lost := judge(d.blocks.K, d.blocks.Shards, d)
 		count(&s.Degraded, 1, !wasDegraded)
 		count(&s.Lost, 1, lost && !wasLost)
 	}

@@ -27,6 +27,8 @@ type Piece struct {
 	Off, End   uint64
 	Data       []byte
 	Err        error // ErrShardsLost, ErrShardsOut or frames.ErrCorrupt
+	// If a piece has both Data and Err, the error is only for these bytes.
+	Lacks lostdata.Ranges
 }
 
 // View shows erasure-coded objects as if they were replicated. It takes coded bytes from the pieces
@@ -88,7 +90,7 @@ func (v *View) blockMap(name string) (*blockmap.Map, bool) {
 func (v *View) bytes(name string, m *blockmap.Map, off, end uint64) ([]byte, error) {
 	for _, p := range v.pieces {
 		if p.Object == name && p.Generation == m.Generation && p.Off <= off && end <= p.End {
-			if p.Err != nil {
+			if p.Err != nil && (p.Data == nil || p.Lacks.Touches(off, end-off)) {
 				v.Err = p.Err
 				return nil, p.Err
 			}

@@ -122,17 +122,17 @@ func (h *Holder) Stored(seq uint64) {
 }
 
 // admit returns the function that answers a request, or nil if it is a duplicate or beyond the limits.
-func (h *Holder) admit(r request, l *load, bytes uint64) func(wire.ShardStatus, uint32, []byte) {
+func (h *Holder) admit(r request, l *load, bytes uint64) func(Bytes) {
 	if h.requests[r] || l.requests >= maxRequests || l.bytes >= maxRequestBytes {
 		return nil
 	}
 	h.requests[r] = true
 	l.requests, l.bytes = l.requests+1, l.bytes+bytes
-	return func(status wire.ShardStatus, crc uint32, data []byte) {
+	return func(b Bytes) {
 		delete(h.requests, r)
 		l.requests, l.bytes = l.requests-1, l.bytes-bytes
-		if reply := (&wire.ShardReply{Seq: r.seq, Status: status, CRC: crc}); len(data) > 0 {
-			h.env.Out.SendSummed(r.from, reply, crc, data)
+		if reply := (&wire.ShardReply{Seq: r.seq, Status: b.Status, CRC: b.CRC, Bad: b.bad}); len(b.Data) > 0 {
+			h.env.Out.SendSummed(r.from, reply, b.CRC, b.Data)
 		} else {
 			h.env.Out.Send(r.from, reply)
 		}
@@ -169,47 +169,67 @@ func (h *Holder) OnGet(from wire.OSDID, m *wire.ShardGet) {
 	if answer == nil {
 		return
 	}
-	if m.Use == wire.ShardForClient && m.Store == h.env.UUID {
-		h.readForClient(readKey{m.Pool, m.Shard, m.Off, m.Len}, func(b Bytes) { answer(b.Status, b.CRC, b.Data) })
+	read := func() {
+		var b Bytes
+		h.lane.Read(class, func() { b = h.read(m) }, func() {
+			h.lane.Copied(uint64(len(b.Data)))
+			answer(b)
+		})
+	}
+	if m.Use != wire.ShardForClient || m.Store != h.env.UUID {
+		read()
 		return
 	}
-	var status wire.ShardStatus
-	var crc uint32
-	var data []byte
-	h.lane.Read(class, func() { status, crc, data = h.read(m) }, func() {
-		h.lane.Copied(uint64(len(data)))
-		answer(status, crc, data)
+	h.readForClient(readKey{m.Pool, m.Shard, m.Off, m.Len}, func(b Bytes) {
+		if b.Status == wire.ShardCorrupt {
+			read() // to find the good blocks
+		} else {
+			answer(b)
+		}
 	})
 }
 
-// read runs outside the core.
-func (h *Holder) read(m *wire.ShardGet) (wire.ShardStatus, uint32, []byte) {
+// read runs outside the core. It reads around bad blocks.
+func (h *Holder) read(m *wire.ShardGet) Bytes {
 	pg, name := PG(m.Pool), Name(m.Shard)
 	h.Store.Prefetch(pg, name, nil)
 	st, exists := h.Store.Stat(pg, name)
 	switch {
 	case !exists || m.Store != h.env.UUID:
-		return wire.ShardMissing, 0, nil
+		return Bytes{Status: wire.ShardMissing}
 	case m.Off > st.Size || m.Len > st.Size-m.Off:
-		return wire.ShardCorrupt, 0, nil
+		return Bytes{Status: wire.ShardCorrupt}
 	case m.Use == wire.ShardForStat:
 		crc, _ := h.storedCRC(pg, name) // the primary compares it
-		return wire.ShardOK, crc, nil
+		return Bytes{CRC: crc}
 	}
-	data, step := make([]byte, m.Len), uint64(readBytes)
-	for at := uint64(0); at < m.Len; at += step {
-		part := data[at:min(at+step, m.Len)]
-		if n, err := h.Store.Read(pg, name, m.Off+at, part); err != nil {
-			return wire.ShardCorrupt, 0, nil
-		} else if n < len(part) { // deleted meanwhile
-			return wire.ShardMissing, 0, nil
+	b := Bytes{Data: make([]byte, m.Len)}
+	suspectEnd := uint64(0) // of the last large read that failed
+	for at, end := m.Off, m.Off+m.Len; at < end; {
+		step := uint64(readBytes)
+		if at < suspectEnd {
+			step = object.BlockBytes
 		}
+		next := min(at/step*step+step, end)
+		part := b.Data[at-m.Off : next-m.Off]
+		switch n, err := h.Store.Read(pg, name, at, part); {
+		case err != nil && at >= suspectEnd:
+			suspectEnd = next
+			continue
+		case err != nil:
+			clear(part)
+			b.Status = wire.ShardCorrupt
+			b.bad = append(b.bad, wire.Extent{Off: at, Len: next - at})
+		case n < len(part): // deleted meanwhile
+			return Bytes{Status: wire.ShardMissing}
+		}
+		at = next
 	}
-	crc := crc32.Checksum(data, castagnoli)
+	b.CRC = crc32.Checksum(b.Data, castagnoli)
 	if m.Use == wire.ShardForVerify {
-		data = nil
+		b.Data = nil
 	}
-	return wire.ShardOK, crc, data
+	return b
 }
 
 // OnDelete removes shards. If too much work waits, it leaves them to the sweep.

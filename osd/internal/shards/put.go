@@ -22,7 +22,7 @@ type put struct {
 	sums    []uint32
 	class   sched.Class
 	began   int64
-	answer  func(wire.ShardStatus, uint32, []byte)
+	answer  func(Bytes)
 	intact  bool
 	written int
 }
@@ -81,7 +81,7 @@ func (h *Holder) nextStep(p *put) (object.Change, int) {
 func (h *Holder) writeStep(p *put) {
 	c, n := h.nextStep(p)
 	if !h.mayWrite(p) || !h.TakeSpace(object.Growth(c.Muts), p.ForClient) {
-		p.answer(wire.ShardRefused, 0, nil)
+		p.answer(Bytes{Status: wire.ShardRefused})
 		return
 	}
 	h.sweeper.add(p.Pool)
@@ -99,5 +99,5 @@ func (h *Holder) writeStep(p *put) {
 		}
 		h.env.Out.Free(p.data)
 	}
-	h.ackPut(stored, func() { p.answer(wire.ShardOK, p.CRC, nil) })
+	h.ackPut(stored, func() { p.answer(Bytes{Status: wire.ShardOK, CRC: p.CRC}) })
 }

@@ -24,6 +24,7 @@ type Bytes struct {
 	Shared bool   // others got the same Data
 
 	shardCRC uint32
+	bad      []wire.Extent // see wire.ShardReply
 }
 
 // ReadDirect reads a range that a primary has named to a client. Beyond the limits it refuses.
