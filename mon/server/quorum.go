@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/raftstore"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -24,7 +25,7 @@ import (
 // the third and the forgetful one had committed.
 
 // memberFile holds the identity, when it is not the bare name.
-const memberFile = "member"
+const memberFile = raftstore.MemberFile
 
 // Times of the conversation between monitors.
 const (

@@ -4,16 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/rs/zerolog"
-	"go.etcd.io/bbolt"
+
+	"github.com/capstan-fs/capstan/internal/base/raftstore"
 )
 
 // How much of raft's log is kept: maps are small, so snapshots are cheap.
@@ -26,8 +25,8 @@ const (
 // raftParts is what a raft instance holds open.
 type raftParts struct {
 	raft  *raft.Raft
-	store *raftboltdb.BoltStore
-	snaps *raft.FileSnapshotStore
+	store *raftstore.Store
+	snaps raft.SnapshotStore
 	trans *witnessTransport
 	peers *streams  // below trans
 	port  *raftPort // below peers
@@ -37,23 +36,20 @@ type raftParts struct {
 }
 
 // openStore opens raft's files and reports whether anything is in them.
-func openStore(cfg *Config) (p raftParts, has bool, err error) {
+func openStore(cfg *Config, onDamage func(error)) (p raftParts, has bool, err error) {
 	defer func() {
 		if err != nil {
 			p.close()
 		}
 	}()
-	p.store, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(cfg.Dir, "raft.db"), BoltOptions: &bbolt.Options{Timeout: 2 * time.Second, NoFreelistSync: true}})
+	p.store, err = raftstore.Open(cfg.Dir, quiet(cfg.Log), onDamage)
 	if err != nil {
-		return p, false, fmt.Errorf("open %s (is another monitor running there?): %w", filepath.Join(cfg.Dir, "raft.db"), err)
+		return p, false, err
 	}
-	p.snaps, err = raft.NewFileSnapshotStoreWithLogger(cfg.Dir, 2, quiet(cfg.Log))
-	if err != nil {
-		return p, false, fmt.Errorf("open snapshots in %s: %w", cfg.Dir, err)
-	}
+	p.snaps = p.store.Snapshots
 	has, err = raft.HasExistingState(p.store, p.store, p.snaps)
 	if err != nil {
-		return p, false, fmt.Errorf("read %s: %w", filepath.Join(cfg.Dir, "raft.db"), err)
+		return p, false, fmt.Errorf("read %s: %w", cfg.Dir, err)
 	}
 	return p, has, nil
 }

@@ -33,7 +33,7 @@ func Restore(dir, name string, state mon.State) error {
 	if err := d.newMember(); err != nil {
 		return err
 	}
-	parts, _, err := openStore(&d.cfg)
+	parts, _, err := openStore(&d.cfg, d.fatal)
 	if err != nil {
 		return err
 	}

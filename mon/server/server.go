@@ -195,7 +195,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, wrap(err)
 	}
 	var err error
-	if d.parts, d.has, err = openStore(&cfg); err != nil {
+	if d.parts, d.has, err = openStore(&cfg, d.fatal); err != nil {
 		return fail(err)
 	}
 	if err := d.readMember(); err != nil {

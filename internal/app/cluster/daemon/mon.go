@@ -41,7 +41,6 @@ func quorum(ctx context.Context, e *connect.Env, name string, dir *datadir.Dir) 
 		configured.Mons = append(configured.Mons, clustermap.MonInfo{Name: conf.MonName(i), Addr: c.MonAddrs[i], RaftAddr: c.MonRaftAddrs[i]})
 	}
 	_, listed := configured.ByName(name)
-	learned := &clustermap.MonMap{Mons: e.Monitors().Learned()}
 
 	switch joined, err := os.ReadFile(dir.File(joinedFile)); {
 	case err == nil:
@@ -52,7 +51,7 @@ func quorum(ctx context.Context, e *connect.Env, name string, dir *datadir.Dir) 
 		return nil, "", err
 	case listed && len(c.MonAddrs) > 1 && (!empty || !e.JoinOnly):
 		mons = configured.Mons
-	case empty && (e.JoinOnly || len(c.MonAddrs) > 1 || len(learned.Mons) > 1):
+	case empty && hasOtherMonitors(e):
 		if mons, err = monitorsToJoin(ctx, e, name, dir); err != nil {
 			return nil, "", err
 		}
@@ -65,8 +64,12 @@ func quorum(ctx context.Context, e *connect.Env, name string, dir *datadir.Dir) 
 	return mons, self.Addr, nil
 }
 
-// monitorsToJoin asks the running cluster, and saves the answer for starts without a quorum.
-func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datadir.Dir) ([]clustermap.MonInfo, error) {
+func hasOtherMonitors(e *connect.Env) bool {
+	return e.JoinOnly || len(e.Conf.MonAddrs) > 1 || len(e.Monitors().Learned()) > 1
+}
+
+// askForMonitors returns those of the running cluster, which must expect `name`.
+func askForMonitors(ctx context.Context, e *connect.Env, name string) ([]clustermap.MonInfo, error) {
 	m, err := e.DialMonitors(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("mon.%s can only join a running cluster (a new cluster's monitors are a, b, c of mon_addrs and mon_raft_addrs): %w", name, err)
@@ -79,11 +82,20 @@ func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datad
 	if len(current.Mons) == 1 {
 		return nil, fmt.Errorf("mon.%s is already running at %s", name, current.Mons[0].Addr)
 	}
-	b, err := json.Marshal(current.Mons)
+	return current.Mons, nil
+}
+
+// monitorsToJoin asks the running cluster, and saves the answer for starts without a quorum.
+func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datadir.Dir) ([]clustermap.MonInfo, error) {
+	mons, err := askForMonitors(ctx, e, name)
 	if err != nil {
 		return nil, err
 	}
-	return current.Mons, atomicfile.Write(dir.File(joinedFile), b, 0o644)
+	b, err := json.Marshal(mons)
+	if err != nil {
+		return nil, err
+	}
+	return mons, atomicfile.Write(dir.File(joinedFile), b, 0o644)
 }
 
 // StartMon starts a monitor on its directory. A non-empty listen overrides the configured address.
@@ -91,6 +103,10 @@ func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datad
 func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
 	return start(ctx, e, dir, "mon", "mon."+name, func(d *Daemon) error {
 		if err := d.openMonStore(ctx); err != nil {
+			return err
+		}
+		emptied, err := d.replaceDamagedMonStore(ctx, name)
+		if err != nil {
 			return err
 		}
 		mons, at, err := quorum(ctx, e, name, d.dir)
@@ -105,12 +121,12 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 				mons[i].Addr, mons[i].RaftAddr = listen, e.RaftListen
 			}
 		}
-		if err := checkMonStore(d.dir, len(mons) > 1 || len(e.Conf.MonAddrs) > 1); err != nil {
-			return err
+		if emptied && len(mons) < 2 { // alone, it would create a new cluster
+			return errors.New("the store was set aside, and no other monitor is known: start it with --join")
 		}
 		run, err := monserver.Start(ctx, monserver.Config{
 			Admin: d.admin, RaftAddr: e.RaftListen, KnownAddrs: e.Monitors().Addrs(),
-			Net: e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
+			Net: e.Net, Dir: d.dir.File(monStoreDir), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: connect.NewInstance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
 			KeySeed:      filepath.Join(encryption.PrivateDir(filepath.Join(dir, "..")), auth.SeedFile),
@@ -140,9 +156,7 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		d.admin.Register("quorum", func(json.RawMessage) (any, error) {
 			return quorumReply{Member: run.Member(), Leader: run.Leader(), Members: run.Quorum()}, nil
 		})
-		d.admin.Register("store", func(json.RawMessage) (any, error) {
-			return health.MeasureMonSpace(d.dir.Path, run.RaftState().DiskWrite)
-		})
+		d.serveMonStore(run)
 		d.admin.Register("raft", func(json.RawMessage) (any, error) { return run.RaftState(), nil })
 		d.admin.Register("backup", func(json.RawMessage) (any, error) {
 			return d.backup(ctx, run.RaftState().Applied, run.State())

@@ -1,111 +1,90 @@
 package daemon
 
 import (
-	"encoding/binary"
+	"cmp"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/fnv"
-	"io"
-	"io/fs"
 	"os"
-	"syscall"
-	"time"
-
-	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
+	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/base/raftstore"
+	monserver "github.com/capstan-fs/capstan/mon/server"
 )
 
-// bbolt maps its file and trusts the pages: a truncated file causes SIGBUS in a later read, and an
-// empty one is silently initialized. So the file is checked before it is opened.
+// A monitor replaces a damaged store by joining the others anew (docs/internals/replication.md).
 
-// checkBolt compares the length of a bbolt file with that recorded in the newer of its two meta
-// pages. A missing file is left to the caller.
-func checkBolt(path string) error {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+const monStoreDir = "store"
+
+// checkMonStore is raftstore.Check, but also refuses a store that has lost everything: it would
+// become another, new cluster.
+func checkMonStore(d *datadir.Dir) (raftstore.Findings, error) {
+	found, err := raftstore.Check(d.File(monStoreDir))
+	if _, servedErr := os.Stat(d.File(datadir.ServedFile)); err == nil && found.Empty && servedErr == nil {
+		err = fmt.Errorf("%s is %w: its log is gone or empty, but this monitor has served before", d.File(monStoreDir), raftstore.ErrDamaged)
 	}
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	fi, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	const header, metaBytes = 16, 64
-	var pages, pageSize, newest uint64
-	for _, size := range []int64{int64(os.Getpagesize()), 4096, 16384, 65536} {
-		for i := range int64(2) {
-			b := make([]byte, header+metaBytes)
-			if _, err := f.ReadAt(b, i*size); err != nil && !errors.Is(err, io.EOF) {
-				return err
-			}
-			m := b[header:]
-			h := fnv.New64a()
-			h.Write(m[:56])
-			if binary.NativeEndian.Uint32(m) != 0xED0CDAED || binary.NativeEndian.Uint64(m[56:]) != h.Sum64() || int64(binary.NativeEndian.Uint32(m[8:])) != size {
-				continue
-			}
-			if txid := binary.NativeEndian.Uint64(m[48:]); pages == 0 || txid > newest {
-				pages, pageSize, newest = binary.NativeEndian.Uint64(m[40:]), uint64(size), txid
-			}
-		}
-		if pages != 0 {
-			break
-		}
-	}
-	switch {
-	case pages == 0:
-		return fmt.Errorf("%s is damaged: it is not a database, or both its meta pages are corrupt", path)
-	case uint64(fi.Size()) < pages*pageSize:
-		return fmt.Errorf("%s is damaged: it is truncated: %d bytes, its meta page says %d", path, fi.Size(), pages*pageSize)
-	}
-	return walkBolt(path)
+	return found, err
 }
 
-// walkBolt reads every reachable page. bbolt does so too when it opens the file, but in its own
-// goroutine, where a panic over a bad page cannot be recovered.
-func walkBolt(path string) error {
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: 2 * time.Second})
-	if err != nil {
-		return fmt.Errorf("%s is damaged or in use: %w", path, err)
+// replaceDamagedMonStore empties a damaged store, but only while the other monitors have a quorum.
+// Otherwise it may be the best copy, and stays as it is.
+func (d *Daemon) replaceDamagedMonStore(ctx context.Context, name string) (emptied bool, _ error) {
+	found, err := checkMonStore(d.dir)
+	damage := cmp.Or(err, found.Flaw)
+	if !errors.Is(damage, raftstore.ErrDamaged) {
+		return false, err
 	}
-	defer func() { _ = db.Close() }()
-	return db.View(func(tx *bbolt.Tx) error {
-		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
-			return b.ForEach(func(_, _ []byte) error { return nil })
-		})
+	d.env.Log.Error().Err(damage).Msg("this monitor's store is damaged")
+	if obstacle := d.checkOthersServe(ctx, name); obstacle != nil {
+		if err == nil { // it can run with a flaw
+			return false, nil
+		}
+		return false, fmt.Errorf("%w. It cannot be refilled: %w. If most monitors have lost their data, "+
+			"move %s aside and rebuild it with `capstan mon restore`", damage, obstacle, d.dir.Path)
+	}
+	d.env.Log.Warn().Msg("setting the store aside, to refill it from the other monitors")
+	if err := raftstore.SetAside(d.dir.File(monStoreDir), damage); err != nil {
+		return false, fmt.Errorf("%w; set it aside: %w", damage, err)
+	}
+	return true, os.RemoveAll(d.dir.File(joinedFile)) // those monitors may have moved
+}
+
+// checkOthersServe fails unless there is a quorum without this monitor, which does not listen yet.
+func (d *Daemon) checkOthersServe(ctx context.Context, name string) error {
+	if !hasOtherMonitors(d.env) {
+		return errors.New("there is no other monitor")
+	}
+	_, err := askForMonitors(ctx, d.env, name)
+	return err
+}
+
+// serveMonStore adds the admin commands, and restarts the monitor when a read finds damage.
+func (d *Daemon) serveMonStore(run *monserver.Daemon) {
+	dir := d.dir.File(monStoreDir)
+	d.ShouldRestart = func(_ context.Context, err error) bool { return errors.Is(err, raftstore.ErrDamaged) }
+	report, err := raftstore.Report(dir)
+	if err != nil {
+		report = err.Error()
+	}
+	var damage atomic.Pointer[string] // health must not wait for a disk that hangs
+	damage.Store(&report)
+	d.admin.Register("store", func(json.RawMessage) (any, error) {
+		space, err := health.MeasureMonSpace(d.dir.Path, run.RaftState().DiskWrite)
+		space.Damage = *damage.Load()
+		return space, err
+	})
+	d.admin.Register("clear-bad-reads", func(json.RawMessage) (any, error) {
+		if err := raftstore.ForgetDamage(dir); err != nil {
+			return nil, err
+		}
+		return clearedReply{Deleted: *damage.Swap(new("")) != ""}, nil
 	})
 }
 
-const (
-	rejoin  = "remove %s and start this monitor again, it is filled from the others"
-	restore = "move %s aside and rebuild it with `capstan mon restore` (a monitor that never came up may start on an empty directory)"
-)
-
-// checkMonStore refuses a monitor's store that lost its database: an empty one would become
-// another, new cluster.
-func checkMonStore(d *datadir.Dir, several bool) error {
-	db := d.File("store/raft.db")
-	err := checkBolt(db)
-	if errno := syscall.Errno(0); errors.As(err, &errno) || errors.Is(err, bolterrors.ErrTimeout) {
-		return err // it could not be read, which says nothing about its content
-	}
-	if fi, serr := os.Stat(db); serr != nil || fi.Size() == 0 {
-		if _, merr := os.Stat(d.File(datadir.ServedFile)); merr != nil {
-			return nil // it never led: nothing can be lost
-		}
-		err = fmt.Errorf("%s is damaged: it is gone or empty, but this monitor has served before", db)
-	}
-	if err != nil {
-		what := restore
-		if several {
-			what = rejoin
-		}
-		return fmt.Errorf("%w: "+what, err, d.Path)
-	}
-	return nil
+// clearedReply answers a monitor's admin command "clear-bad-reads".
+type clearedReply struct {
+	Deleted bool `json:"damaged_files_deleted"`
 }

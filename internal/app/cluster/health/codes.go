@@ -73,6 +73,7 @@ var codes = []codeInfo{
 	{"UPLOADS_LEFT", sevWarn, "S3 multipart uploads are over eight days old, and no gateway has removed them.", "run `capstan s3 serve` with a key that may write; its log says why an upload stays"},
 	{"BLOCKED", sevError, "An operation of a rank, an OSD or a mount on this host is unfinished after 10 s, or a rank has no lease. The subject is the end of the chain of waits.", "`capstan why` shows the whole chain"},
 	{"DAEMON_SILENT", sevWarn, "A daemon that the monitors list as running cannot be reached from this host, or does not answer within 3 s.", "check its host, its network and its log"},
+	{"MON_DAMAGED", sevWarn, "A monitor has found its store damaged, and has recovered.", "check its disk; `capstan daemon mon.X clear-bad-reads` deletes the damaged files and ends the warning"},
 	{"MON_DISK", sevWarn, "The file system of a monitor's state directory has less than 10% and less than 1 GiB free.", "free space there; a monitor that cannot write cannot serve"},
 	{"RANK_THROTTLED", sevWarn, "A rank holds requests back to stay within its memory: the OSDs do not keep up with its writes, or its cache is full.", "`capstan why` shows what the requests wait for; check the OSDs, or raise mds_cache_memory"},
 	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted). `BLOCKED` replaces it for the daemons and mounts in its chains.", "`capstan daemon NAME slow` shows the slow stage"},

@@ -17,6 +17,8 @@ type MonSpace struct {
 	Free  uint64 `json:"free"`
 
 	WriteSeconds float64 `json:"write_seconds"` // how long a write there takes at present
+
+	Damage string `json:"damage,omitempty"` // the last that was found in its store
 }
 
 // MeasureMonSpace looks at the file system of a monitor's state directory.
@@ -39,6 +41,9 @@ const monHungSeconds = 3
 func (s MonSpace) warnings(name string) (all []Warning) {
 	if s.WriteSeconds >= monHungSeconds {
 		all = append(all, warn("DISK_HUNG", name, "", "the disk of %s on %s has not completed a write for %.0f s", s.Dir, s.Host, s.WriteSeconds))
+	}
+	if s.Damage != "" {
+		all = append(all, warn("MON_DAMAGED", name, "", "%s on %s has recovered from damage to its store: %s", name, s.Host, s.Damage))
 	}
 	if s.nearlyFull() {
 		all = append(all, warn("MON_DISK", name, "", "the file system of %s on %s has only %s of %s free",
