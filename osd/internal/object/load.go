@@ -24,6 +24,8 @@ type Loaded struct {
 	More bool   // the omap has further parts
 	CRC  uint32 // crc32c of Data
 	Err  error  // ErrLarge, ErrChanging, or the omap cannot be listed
+
+	Patch bool // it has only the wanted pieces
 }
 
 // Sound reports whether everything was readable.
@@ -105,6 +107,10 @@ func (c *Collection) stale(got []Loaded) (stale []int) {
 // Read reads one copy, and waits for the disk.
 func (c *Collection) Read(w Want) (l Loaded) {
 	c.Prefetch(w.Name)
+	if whole, ok := c.wholeForChangedKey(w); ok {
+		return whole
+	}
+	l.Patch = !w.Pieces.None()
 	switch {
 	case !w.Pieces.None():
 		l.ObjCopy = c.pieces(w.Name, w.Pieces)

@@ -47,7 +47,7 @@ var (
 // gets object.ErrLarge if that does not fit in a message.
 func (r *Repairer) SendCopy(class sched.Class, to wire.OSDID, name string, lacks wire.Pieces, then func(error)) {
 	r.Objects.LoadOne(class, object.Want{Name: name, Pieces: lacks}, func(c *object.Loaded) {
-		switch patch := !lacks.None(); {
+		switch patch := c.Patch; {
 		case r.Busy(name):
 			then(errBusy)
 		case c.Err != nil:

@@ -274,7 +274,7 @@ func (r *Repairer) Tick() {
 // OnFetch sends the primary what this OSD has of an object.
 func (r *Repairer) OnFetch(from wire.OSDID, m *wire.ObjFetch) {
 	r.Objects.LoadOne(sched.Urgent, object.Want{Name: m.Name, Pieces: m.Lacks}, func(c *object.Loaded) {
-		reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval, Patch: !m.Lacks.None(), Object: c.ObjCopy}
+		reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval, Patch: c.Patch, Object: c.ObjCopy}
 		if reply.Bad = !c.Sound() || reply.Patch && !object.HasPieces(&c.ObjCopy); reply.Bad {
 			reply.Object = wire.ObjCopy{Name: m.Name}
 		}

@@ -77,6 +77,9 @@ func (s *Scrubber) partDone(m *wire.CopyObj) {
 
 func (s *Scrubber) endLarge(repaired bool) {
 	r := s.run
+	if x := r.large[0]; repaired && x.own {
+		s.Repairer.Replaced(x.name)
+	}
 	if repaired {
 		r.sum.Mended++
 		s.env.Stats.Mended++

@@ -49,9 +49,6 @@ func readRange(objects Objects, m *wire.ScrubReq) (objs []wire.ScrubObj) {
 				return objs
 			}
 			if o, ok := inspect(objects, n.Name, m.Deep); ok {
-				if o.Bad {
-					o.Lacks = objects.Unreadable(n.Name)
-				}
 				objs = append(objs, o)
 			}
 		}
@@ -69,6 +66,9 @@ func inspect(objects Objects, name string, deep bool) (wire.ScrubObj, bool) {
 	if ok && deep {
 		digest, err := objects.Digest(name, st.Size)
 		o.Digest, o.Bad = digest, err != nil
+	}
+	if o.Bad {
+		o.Lacks = objects.Unreadable(name)
 	}
 	return o, ok
 }

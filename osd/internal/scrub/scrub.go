@@ -41,6 +41,8 @@ type Repairer interface {
 	Repair(name string) bool
 	RepairFound(name string)
 	Repairing(name string) bool
+	Unfound(name string) bool
+	Replaced(name string)
 	SendCopy(class sched.Class, to wire.OSDID, name string, lacks wire.Pieces, then func(error))
 	MarkUndecided(name string)
 	ClearUndecided()

@@ -141,8 +141,9 @@ func (s *Scrubber) repairCopy(name string, bad, good, own vote) {
 // repairOwn replaces the primary's copy.
 func (s *Scrubber) repairOwn(name string, own, good vote) {
 	r := s.run
+	inParts := len(own.obj.Lacks.Keys) > 0 && s.Repairer.Unfound(name) // a key of a large omap may have changed
 	switch {
-	case !own.exists || own.obj.Bad || own.obj.Version != good.obj.Version:
+	case !own.exists || own.obj.Bad && !inParts || own.obj.Version != good.obj.Version:
 		s.Repairer.RepairFound(name)
 		r.sum.Mended++
 	case !slices.ContainsFunc(r.large, func(x largeRepair) bool { return x.own && x.name == name }):

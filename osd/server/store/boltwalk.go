@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -16,15 +17,56 @@ func outOfOrder(bucket byte, key []byte) error {
 // checkSearch verifies the two records between which a search for key ends. bbolt's keys have no
 // checksums of their own, and a damaged one must not make a record look absent.
 func checkSearch(c *bbolt.Cursor, bucket byte, key []byte) error {
-	check := func(k, v []byte, inOrder bool) (err error) {
-		switch {
-		case k == nil:
-		case !inOrder:
-			err = outOfOrder(bucket, k)
-		case bucket == bktObj:
+	return checkNeighbours(c, bucket, key, func(k, v []byte) (err error) {
+		if bucket == bktObj {
 			_, err = unsum(bucket, k, v)
 		}
 		return err
+	})
+}
+
+// badNeighbours is the error of a lookup that ends beside damaged pairs of the same omap. Their
+// checksums cover key and value, so one of them may have had the wanted key.
+type badNeighbours []string
+
+func (keys badNeighbours) Error() string {
+	return fmt.Sprintf("%v: %s: the neighbouring keys %q have bad checksums", ErrCorrupt, metaName, []string(keys))
+}
+
+// Unwrap makes errors.Is(err, ErrCorrupt) true.
+func (badNeighbours) Unwrap() error { return ErrCorrupt }
+
+// checkAbsent is checkSearch for a lookup that has found nothing.
+func checkAbsent(c *bbolt.Cursor, bucket byte, key []byte) error {
+	if bucket != bktOmap {
+		return checkSearch(c, bucket, key)
+	}
+	var bad badNeighbours
+	err := checkNeighbours(c, bucket, key, func(k, v []byte) error {
+		name, sameOmap := bytes.CutPrefix(k, key[:8])
+		spoiled := len(v) == sumBytes && binary.LittleEndian.Uint32(v) == ^metaSum(bucket, k, nil) // see batch.spoil
+		if sameOmap && !spoiled {
+			if _, err := unsum(bucket, k, v); err != nil {
+				bad = append(bad, string(name))
+			}
+		}
+		return nil
+	})
+	if err == nil && len(bad) > 0 {
+		return bad
+	}
+	return err
+}
+
+func checkNeighbours(c *bbolt.Cursor, bucket byte, key []byte, verify func(k, v []byte) error) error {
+	check := func(k, v []byte, inOrder bool) error {
+		switch {
+		case k == nil:
+			return nil
+		case !inOrder:
+			return outOfOrder(bucket, k)
+		}
+		return verify(k, v)
 	}
 	k, v := c.Seek(key)
 	if err := check(k, v, bytes.Compare(k, key) >= 0); err != nil {

@@ -219,7 +219,7 @@ func (m *boltDB) get(bucket byte, key []byte) (val []byte, err error) {
 		bk := tx.Bucket([]byte{bucket})
 		v := bk.Get(key)
 		if v == nil {
-			return checkSearch(bk.Cursor(), bucket, key)
+			return checkAbsent(bk.Cursor(), bucket, key)
 		}
 		v, err := unsum(bucket, key, v)
 		if err == nil {

@@ -70,15 +70,31 @@ func (s *Store) omapClear(o *object) {
 	s.dirtyKeys++
 }
 
+// omapChange returns what replaces the database's pair, if anything does.
+func (s *Store) omapChange(o *object, key string) (omapItem, bool) {
+	k := omapItem{id: o.omap, key: key}
+	it, ok := s.omap.Get(k)
+	if !ok && s.omapOld != nil {
+		return s.omapOld.Get(k)
+	}
+	return it, ok
+}
+
+// omapReplaced reports whether all these pairs of the database have been rewritten or removed.
+func (s *Store) omapReplaced(o *object, keys []string) bool {
+	for _, key := range keys {
+		if _, changed := s.omapChange(o, key); !changed {
+			return false
+		}
+	}
+	return true
+}
+
 func (s *Store) omapGet(o *object, key string) ([]byte, bool, error) {
 	if o.omap == 0 {
 		return nil, false, nil
 	}
-	k := omapItem{id: o.omap, key: key}
-	it, ok := s.omap.Get(k)
-	if !ok && s.omapOld != nil {
-		it, ok = s.omapOld.Get(k)
-	}
+	it, ok := s.omapChange(o, key)
 	switch {
 	case ok && it.bad:
 		return nil, false, s.badPair(o, key, &badValue{bktOmap, omapKey(o.omap, key)})
@@ -86,6 +102,9 @@ func (s *Store) omapGet(o *object, key string) ([]byte, bool, error) {
 		return it.val, it.val != nil, nil
 	}
 	v, err := s.meta.get(bktOmap, omapKey(o.omap, key))
+	if keys, ok := errors.AsType[badNeighbours](err); ok && s.omapReplaced(o, keys) {
+		return nil, false, nil
+	}
 	if err != nil {
 		err = s.badPair(o, key, err)
 	}
