@@ -82,6 +82,7 @@ func TestUpgradedMonitorsProposeNothingNewUntilFinalized(t *testing.T) {
 	for _, finalized := range []bool{false, true} {
 		g.held = true
 		for id := range 3 {
+			g.step(Gone{From: ConnID(100 + id)})
 			g.boot(id, 1, int(g.s.OSD.Epoch))
 		}
 		g.held = false

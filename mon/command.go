@@ -568,6 +568,7 @@ func (l *Leader) showPGs() any {
 
 		Coding     *wire.CodingStat `json:"coding,omitempty"`
 		MarkedLost uint64           `json:"marked_lost,omitempty"`
+		NewerOn    []wire.OSDID     `json:"newer_on,omitempty"`
 	}
 	ids := func(ms []clustermap.Member) []int32 {
 		out := []int32{}
@@ -589,6 +590,7 @@ func (l *Leader) showPGs() any {
 			r.MarkedLost = s.MarkedLost
 			if s.Interval == cfg.Interval {
 				r.State = s.State
+				r.NewerOn = s.NewerOn
 				if r.Waits == "" {
 					r.Waits = s.Waits
 				}

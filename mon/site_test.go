@@ -283,3 +283,19 @@ func (c *site) grow() float64 {
 	}
 	return c.copied / (0.7 * diskBytes * disksPerHost * float64(hosts) / float64(hosts+1))
 }
+
+func TestACloneDoesNotDisplaceALiveOSD(t *testing.T) {
+	g := running(t)
+	boot := func(want uint32) {
+		t.Helper()
+		g.boot(0, 1, 2)
+		if got := g.sent[len(g.sent)-1].Msg.(*wire.OSDBooted); got.Errno != want {
+			t.Fatalf("got %+v, want errno %d", got, want)
+		}
+	}
+	boot(EAGAIN)
+	g.pass(second, 0, 1, 2)
+	boot(EEXIST)
+	g.step(Gone{From: g.l.life(0).conn}) // a restart does not wait
+	boot(0)
+}

@@ -16,7 +16,11 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 		return
 	}
 	wasPrimary, couldRead, oldMembers := p.primary(), p.leases.HoldsRead(), s.InSync
+	if p.learner.Complete() {
+		p.standing.Agreed()
+	}
 	s.Adopt(cfg)
+	p.standing.NewInterval()
 	p.disk.Cancel()
 	p.holds.NewInterval()
 	p.leases.NewInterval(oldMembers)
@@ -53,8 +57,10 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 		for _, e := range p.log.Uncommitted() {
 			p.queueOf(e.Object).uncommitted++
 		}
-		p.peering.Start()
-		p.tryActivate()
+		if !p.incompleteMember() {
+			p.peering.Start()
+			p.tryActivate()
+		}
 	case acting.Member:
 		p.learner.End()
 	case acting.Learner:
@@ -63,13 +69,20 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	p.touch()
 }
 
+// incompleteMember reports whether the disk of a member has gone back to a time when the PG was being
+// filled or deleted. Such a member takes no part in the PG, and leaves it (R10).
+func (p *pg) incompleteMember() bool {
+	return !p.learner.Whole() && (p.primary() || p.set.Role == acting.Member)
+}
+
 // tryActivate begins to serve once all members are reconciled and the lease that this OSD granted
 // to an earlier primary has ended (§6.5, R7).
 func (p *pg) tryActivate() {
-	if p.set.Active || !p.peering.Done() || p.o.rules.awaitsGrant(p) {
+	if p.set.Active || p.incompleteMember() || !p.peering.Done() || p.standing.Outdated() || p.o.rules.awaitsGrant(p) {
 		return
 	}
 	p.set.Active = true
+	p.standing.Agreed()
 	p.leases.Use()
 	p.advance(wire.NoOSD)
 	wait := p.waitActive
@@ -82,6 +95,11 @@ func (p *pg) tryActivate() {
 
 // tick drives the PG's timeouts and background work.
 func (p *pg) tick() {
+	if p.incompleteMember() {
+		p.standing.Forgot()
+		p.set.ProposeLeave("osd.%d has forgotten a part of its copy", p.o.cfg.ID)
+		return
+	}
 	switch p.set.Role {
 	case acting.None:
 		p.deleteTick()

@@ -9,6 +9,9 @@ import (
 // peerMsg passes a message of the current interval to its component, if the sender's role and
 // this OSD's allow it.
 func (p *pg) peerMsg(from wire.OSDID, ev *Event) {
+	if p.incompleteMember() {
+		return
+	}
 	if p.primary() {
 		p.fromReplica(from, ev)
 		return
@@ -43,7 +46,7 @@ func (p *pg) fromReplica(from wire.OSDID, ev *Event) {
 	case *wire.ReconState:
 		p.peering.OnState(from, m)
 	case *wire.LearnReq:
-		if p.source.OnLearnReq(ev.From, m) {
+		if p.standing.MayReplace(from, m.Committed) && p.source.OnLearnReq(ev.From, m) {
 			p.touch()
 		}
 	case *wire.CopyNext:

@@ -150,3 +150,16 @@ func (l *memLater) Fetch(func(int) []byte) ([]byte, uint32, error) {
 }
 
 func (l *memLater) Drop() {}
+
+// Image returns a store with what is durable now, as a snapshot of the disk would be.
+func (s *MemStore) Image() *MemStore {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	image := NewMemStore(s.uuid)
+	image.fresh = false
+	image.total = s.total
+	for id, pg := range s.dur {
+		image.cur[id], image.dur[id] = pg.clone(), pg.clone()
+	}
+	return image
+}

@@ -139,7 +139,7 @@ func (o *OSD) start(q *op) {
 		p.waitReopen = append(p.waitReopen, q)
 		return
 	}
-	if !p.set.Active {
+	if !p.set.Active || p.standing.Outdated() {
 		q.why = whyPeering
 		p.waitActive = append(p.waitActive, q)
 		return

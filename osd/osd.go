@@ -87,6 +87,8 @@ const (
 	FaultFramesUnchecked   = Fault(env.FramesUnchecked)   // a frame that does not expand is served anyway (CP2)
 	FaultCompressAtALoss   = Fault(env.CompressAtALoss)   // frames are stored whatever they save (CP4)
 	FaultAttemptsForgotten = Fault(env.AttemptsForgotten) // an object that did not shrink is tried again (CP5)
+
+	FaultPrimaryAlwaysWins = Fault(env.PrimaryAlwaysWins) // a primary whose disk has forgotten writes overwrites the others (R10)
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -313,6 +315,8 @@ type Stats struct {
 	DirectWrites, DirectFallbacks, DirectReads uint64 `json:",omitempty"`
 	// Objects that were compressed, those that did not shrink, and frames that did not expand.
 	Compressed, Incompressible, CorruptFrames uint64 `json:",omitempty"`
+	// Forgotten counts the PGs in which this OSD's disk was found to lack acknowledged writes.
+	Forgotten uint64 `json:",omitempty"`
 }
 
 // New is Open for a store that is known to be sound. It panics on any other.

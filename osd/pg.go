@@ -28,17 +28,18 @@ type pg struct {
 	id    wire.PGID
 	dirty bool // it is in OSD.dirty
 
-	set     *acting.Set
-	log     *pglog.Log
-	objects *object.Collection
-	holds   *object.Holds
-	disk    *sched.Lane
-	claim   *space.Claim
-	leases  *lease.Leases
-	repairs *repair.Repairer
-	scrubs  *scrub.Scrubber
-	deleter *deletion.Deleter
-	coder   *coder.Coder
+	set      *acting.Set
+	log      *pglog.Log
+	standing *reconcile.Standing
+	objects  *object.Collection
+	holds    *object.Holds
+	disk     *sched.Lane
+	claim    *space.Claim
+	leases   *lease.Leases
+	repairs  *repair.Repairer
+	scrubs   *scrub.Scrubber
+	deleter  *deletion.Deleter
+	coder    *coder.Coder
 
 	// The primary's side.
 	members   *membership.Manager
@@ -75,6 +76,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.holds = object.NewHolds(p.runParked)
 	objects := object.NewCollection(e, newObjectStore(o.store), p.disk, p.holds, id, o.cfg.Buffer, p.busyObjects)
 	p.set, p.log, p.objects, p.claim = set, log, objects, o.space.NewClaim()
+	p.standing = reconcile.NewStanding(e, set, log)
 	p.leases = lease.New(e, set)
 	p.repairs = repair.New(e, repair.Deps{Set: set, Log: log, Objects: objects,
 		TakeSpace: o.space.Take, Busy: p.busy, Retry: p.runParked})
@@ -87,7 +89,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.lostCount = lostcount.New(objects, p.disk)
 	p.members = membership.New(e, set, log, p.leases, o.progress)
 	p.sender = replication.NewPrimary(e, set, log)
-	p.peering = reconcile.NewPrimary(e, set, log, objects, p.repairs.Unfound)
+	p.peering = reconcile.NewPrimary(e, set, log, p.standing, objects, p.repairs.Unfound)
 	p.source = recovery.NewSource(e, recovery.SourceDeps{Set: set, Log: log, Objects: objects, Disk: p.disk,
 		Repair:    p.repairs.Repair,
 		Restarted: p.sender.Restarted})
@@ -95,7 +97,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	ack := func() { p.receiver.Ack() }
 	p.learner = recovery.NewLearner(e, recovery.LearnerDeps{Set: set, Log: log, Objects: objects,
 		Disk: p.disk, Window: &o.window, Space: o.space, TakeCopy: p.claim.TakeCopy, Ack: ack})
-	p.reconciler = reconcile.NewReplica(e, reconcile.ReplicaDeps{Set: set, Log: log, Objects: objects,
+	p.reconciler = reconcile.NewReplica(e, reconcile.ReplicaDeps{Set: set, Log: log, Standing: p.standing, Objects: objects,
 		TakeSpace: p.claim.Take, Wake: p.touch, Ack: ack, Recover: p.learner.Recover})
 	p.receiver = replication.NewReplica(e, replication.ReplicaDeps{Set: set, Log: log, Objects: objects,
 		Space: p.claim, Fullness: o.space.Fullness, Reconciler: p.reconciler, Learner: p.learner,

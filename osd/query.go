@@ -47,6 +47,8 @@ type PGState struct {
 	Coding *wire.CodingStat `json:"coding,omitempty"` // on the primary, if the pool has ever been erasure-coded
 	// MarkedLost counts, on the primary, the objects with data that was lost when the PG was given up.
 	MarkedLost uint64 `json:"marked_lost,omitempty"`
+	// NewerOn lists the OSDs outside the in-sync set that have committed writes which this primary lacks.
+	NewerOn []wire.OSDID `json:"newer_on,omitempty"`
 }
 
 // Filling is a learner as its primary sees it.
@@ -90,6 +92,7 @@ func (p *pg) state() PGState {
 	if p.primary() {
 		s.ScrubOverdue = p.scrubs.Overdue(o.cfg.ScrubNs)
 		s.Filling, s.Coding = p.filling(), p.coder.Stat()
+		s.NewerOn = p.standing.NewerOn()
 		s.MarkedLost = p.lostCount.Count()
 		for _, f := range s.Filling {
 			s.Missing += int(f.Missing)
@@ -137,6 +140,9 @@ func (p *pg) state() PGState {
 		if s.LeaseGiven > 0 {
 			wait("the lease given to %v to run out in %d ms", p.leases.Holder(), s.LeaseGiven)
 		}
+	}
+	if p.standing.Outdated() {
+		wait("the operator: osd.%d has acknowledged writes that osd.%d lacks", s.NewerOn[0], o.cfg.ID)
 	}
 	if n := p.set.Pool().MinSize; len(p.set.InSync) < n {
 		wait("min_size: %d of %d members in sync, %d writes wait", len(p.set.InSync), n, len(p.waitMin))

@@ -118,6 +118,7 @@ func (c *pg) bornOf(p *pg, of func(string) wire.PGID) {
 	c.disown(of)
 	c.set.Inherit(p.set)
 	c.learner.Inherit(p.learner)
+	c.standing.Inherit(p.standing)
 	c.leases.Inherit(p.leases)
 	c.scrubs.Inherit(p.scrubs)
 }

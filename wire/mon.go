@@ -166,6 +166,8 @@ type PGStat struct {
 	Coding *CodingStat `wire:"optional,3"` // nil: the pool has never been erasure-coded
 	// MarkedLost counts the objects with data that was lost when the PG was given up.
 	MarkedLost uint64 `wire:"optional,4"`
+	// NewerOn lists the OSDs outside the in-sync set that have committed writes which the primary lacks.
+	NewerOn []OSDID `wire:"optional,6"`
 }
 
 // OSDFailure says that a peer does not answer: one-way, repeated while it is so. Alive takes

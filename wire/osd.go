@@ -228,6 +228,8 @@ type Recon struct {
 	Epoch    Epoch
 	Last     Version
 	Sent     int64
+	// Committed lets a member see that its disk has forgotten writes.
+	Committed Version `wire:"optional,6"`
 }
 
 // ReconState is the answer of a member whose last differs: its log above what it knows committed.
@@ -401,6 +403,8 @@ type ScrubReq struct {
 	Deep     bool
 	// Record is the PG's scrub date and cursor, for the member to store. The range is then empty.
 	Record string `wire:"optional,3"`
+	// Damaged is the PG's encoded list of damaged objects, likewise.
+	Damaged string `wire:"optional,6"`
 }
 
 // ScrubObj is one object as a replica has it.
@@ -625,6 +629,7 @@ type ObjBad struct {
 type OSDPing struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Epoch    Epoch
+	Stray    *StrayQuery `wire:"optional,6"`
 }
 
 // OSDPong is the answer.
@@ -632,6 +637,27 @@ type OSDPong struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Epoch    Epoch
 	Full     uint8 // as in ReplAck
+	// ReadsBack is true for every OSD that understands a StrayQuery.
+	ReadsBack bool         `wire:"optional,6"`
+	Stray     *StrayAnswer `wire:"optional,6"`
+}
+
+// StrayQuery asks the primary whether a PG still needs the copy of an OSD that has left it.
+type StrayQuery struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	PG        PGID
+	Interval  uint64
+	Committed Version // of that copy's log
+}
+
+// StrayAnswer answers StrayQuery.
+type StrayAnswer struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	PG       PGID
+	Interval uint64
+	ReadBack bool     // the members have read their copies in this interval
+	Keep     []string // damaged objects
+	KeepAll  bool     // those are too many to list, or the copy is newer than the primary's
 }
 
 // WireType methods of the conversation.

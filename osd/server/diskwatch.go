@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/watch"
@@ -23,6 +24,7 @@ type diskWatch struct {
 	rotatedAt      time.Time
 	overduePGs     int
 	overduePG      string
+	forgotten      atomic.Uint64 // osd.Stats.Forgotten
 }
 
 // recentHist is a histogram with its states at the last two ends of a window.
@@ -72,3 +74,6 @@ func (w *diskWatch) describe(s *StoreState) {
 	s.ReadMs, s.CommitMs = w.reads.medianMs(), w.commits.medianMs()
 	s.OverduePGs, s.OverduePG = w.overduePGs, w.overduePG
 }
+
+// Forgotten is Stats().Forgotten as of the last report to the monitors. It never waits for the disk.
+func (d *Daemon) Forgotten() uint64 { return d.disk.forgotten.Load() }

@@ -155,6 +155,7 @@ func (d *Daemon) sendStats() {
 	m := &wire.OSDStats{ID: d.cfg.ID, Instance: d.self.Instance, Total: total, Used: used}
 	d.mu.Lock()
 	m.Epoch, m.Gone = d.m.Epoch, uint64(d.core.Gone())
+	d.disk.forgotten.Store(d.core.Stats().Forgotten)
 	d.closeIdleLines()
 	pgs := d.core.Query(now())
 	for _, s := range pgs {
@@ -165,6 +166,7 @@ func (d *Daemon) sendStats() {
 		if _, err := fmt.Sscanf(s.PG, "%d.%x", &st.PG.Pool, &st.PG.Num); err != nil {
 			continue
 		}
+		st.NewerOn = s.NewerOn
 		if !s.Active {
 			st.State = "reconciling"
 		} else if len(s.Waits) > 0 {

@@ -63,7 +63,8 @@ func (w *World) mustHave(m *clustermap.OSDMap) {
 			}
 			intact = true
 			l := w.logOf(n.store, pg)
-			if l.Tail.Less(v) && !slices.ContainsFunc(l.Recs, func(r osd.LogRec) bool { return r.Version == v }) {
+			mayLack := n.forgot && len(m.PGs[pg].InSync) > 1 // the others must have it, and final compares them
+			if !mayLack && l.Tail.Less(v) && !slices.ContainsFunc(l.Recs, func(r osd.LogRec) bool { return r.Version == v }) {
 				w.fail("I1: pg %v: osd.%d is in S of interval %d and lacks %v, which was committed (log %v +%d)", pg, mb.ID, m.PGs[pg].Interval, v, l.Tail, len(l.Recs))
 			}
 		}

@@ -25,6 +25,7 @@ type Options struct {
 	Remove    bool // an operator removes a pool (poolrm.go)
 	Code      bool // a second pool is erasure-coded (coded.go)
 	Compress  bool // and compressed (compressed.go)
+	Forget    bool // the faults end with a power cut, after which one disk is older (forget.go)
 	Filler    int  // objects of that pool that are written only once
 	Verbose   func(format string, args ...any)
 	Result    *Result   // filled in when not nil
@@ -42,6 +43,7 @@ type Result struct {
 	Fetched, FetchedBad       int // reads whose bytes came later; were rotten then
 	Gone, Revived, Splits     int
 	Full                      int // answers of ENOSPC
+	Forgot                    int // disks that went back to an older state
 	Drained                   int // OSDs
 	Removed                   int // pools
 	Parts                     int // of objects that were copied so
@@ -63,19 +65,20 @@ const (
 
 // World is one run.
 type World struct {
-	opt     Options
-	rng     *rand.Rand
-	fate    *rand.Rand // of what rots
-	now     int64
-	queue   agenda.Agenda[func()]
-	scratch []byte // encode
-	mon     *Mon
-	nodes   []*node
-	clients []*client
-	cut     map[[2]int]bool // messages from a to b are lost; the monitors are number -1
-	healed  bool
-	err     error
-	nonce   uint64
+	opt      Options
+	rng      *rand.Rand
+	fate     *rand.Rand // of what rots
+	now      int64
+	queue    agenda.Agenda[func()]
+	scratch  []byte // encode
+	mon      *Mon
+	nodes    []*node
+	clients  []*client
+	cut      map[[2]int]bool // messages from a to b are lost; the monitors are number -1
+	healed   bool
+	blackout bool // no OSD starts
+	err      error
+	nonce    uint64
 
 	history  []*record
 	barrier  map[wire.PGID]wire.Epoch // I6: highest barrier of an answered op
@@ -124,6 +127,7 @@ type node struct {
 	slowUntil int64              // its disk
 	inbox     []func()           // while paused
 	gone      bool               // for ever: the operator has taken it away
+	forgot    bool               // its disk has gone back to an older state (forget.go)
 	writing   bool               // its disk will make something durable (disk.go)
 }
 
@@ -222,7 +226,11 @@ func Run(opt Options) (err error) {
 	if w.opt.Code {
 		w.addCodedPool()
 	}
-	w.runFor(w.faultTime)
+	if w.opt.Forget {
+		w.runAndForget()
+	} else {
+		w.runFor(w.faultTime)
+	}
 	w.heal()
 	for i := 0; i < 240 && w.err == nil && !w.lost && !w.settled(); i++ {
 		if i%10 == 9 {
@@ -310,7 +318,7 @@ func (n *node) clock() int64 { return n.offset + int64(float64(n.w.now)*n.rate) 
 
 // start begins a life over the disk.
 func (n *node) start() {
-	if n.gone {
+	if n.gone || n.w.blackout {
 		return
 	}
 	w := n.w

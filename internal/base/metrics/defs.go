@@ -70,6 +70,7 @@ var Defs = []Def{
 	d("osd_direct_writes_total", Counter, "osd", "Whole objects written to an erasure-coded pool, as shards or else as replicas.", "stored"),
 	d("osd_direct_reads_total", Counter, "osd", "Ranges of shards sent straight to clients."),
 	d("osd_compressions_total", Counter, "osd", "Attempts to compress an object, compressed or incompressible.", "result"),
+	d("osd_forgotten_pgs_total", Counter, "osd", "PGs in which the disk was found to lack acknowledged writes."),
 	d("osd_corrupt_frames_total", Counter, "osd", "Compressions and reads in which a frame did not expand to its data."),
 	d("osd_compressed_bytes", Gauge, "osd", "Data that is stored compressed, in the PGs that this OSD leads."),
 	d("osd_compression_saved_bytes", Gauge, "osd", "Space on all OSDs that the compression of this data saves."),

@@ -179,6 +179,13 @@ func (s *Set) drop(q *Peer, reason string) Proposal {
 	return Proposal{InSync: without(s.InSync, q.Member), Learners: s.Learners, Reason: reason}
 }
 
+// ProposeLeave proposes to go on without this OSD, unless it has just made a proposal.
+func (s *Set) ProposeLeave(format string, args ...any) {
+	if s.proposedAt == s.AdoptedAt || s.SinceProposal() >= s.env.ResendNs {
+		s.Propose(slices.DeleteFunc(slices.Clone(s.InSync), s.env.IsSelf), s.Learners, format, args...)
+	}
+}
+
 // ProposeAdd proposes a learner as a member.
 func (s *Set) ProposeAdd(q *Peer) {
 	s.Propose(append(slices.Clone(s.InSync), q.Member), without(s.Learners, q.Member), "osd.%d is caught up", q.ID)

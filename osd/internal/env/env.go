@@ -50,4 +50,5 @@ type Stats struct {
 	Damaged, Healed, Mended                                              uint64
 	DirectWrites, DirectFallbacks, DirectReads                           uint64
 	Compressed, Incompressible, CorruptFrames                            uint64
+	Forgotten                                                            uint64
 }

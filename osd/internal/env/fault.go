@@ -64,4 +64,5 @@ const (
 	FramesUnchecked
 	CompressAtALoss
 	AttemptsForgotten
+	PrimaryAlwaysWins
 )

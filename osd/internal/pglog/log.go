@@ -155,6 +155,9 @@ func (l *Log) Has(v wire.Version) bool {
 	return v == l.tail || i > 0 && l.entries[i-1].Version == v
 }
 
+// Lacks reports whether v is certainly not in this log's history. Trimmed versions may have been.
+func (l *Log) Lacks(v wire.Version) bool { return (l.tail.Less(v) || l.tail.N < v.N) && !l.Has(v) }
+
 // Common finds the newest version that this log shares with another, given that log's committed
 // version and Summary. Shared counts the versions up to it. False: the logs do not overlap.
 func (l *Log) Common(committed wire.Version, versions []wire.Version) (v wire.Version, shared int, ok bool) {
@@ -268,8 +271,12 @@ func (l *Log) Trim(t *Txn, keep int, upto wire.Version) {
 	l.expireSilent(t)
 }
 
-// Submit hands a transaction to the store.
+// Submit hands a transaction to the store. New entries take Committed along, which after a restart
+// exposes a replica that has forgotten writes (R10).
 func (l *Log) Submit(t *Txn) {
+	if len(t.Append) > 0 {
+		t.Committed = l.committed
+	}
 	forClients := slices.ContainsFunc(t.Append, func(e *Entry) bool { return e.Client.Kind != wire.KindOSD })
 	l.inFlight = append(l.inFlight, inFlight{last: l.last, buffer: t.Buffer, submittedAt: l.env.Now, forClients: forClients})
 	l.write(t, l.stored+uint64(len(l.inFlight)))

@@ -6,6 +6,8 @@
 //	        ── ReconFix: cut here, entries, objects ────▶ one transaction (R8)
 //	        ◀─ ReplAck with Confirm ─────────────────────
 //
+// A primary whose own log may be outdated leaves the in-sync set instead; see Standing.
+//
 // The last two messages also serve a replica that finds its object damaged under a new entry. It
 // asks for a fix: copies of the damaged objects, and the entries that it has not appended.
 package reconcile
@@ -38,22 +40,24 @@ type Primary struct {
 	sameLog func(last wire.Version) bool // a member's log ends where the primary's does
 	counts  func(*acting.Peer) bool      // a peer is a member, or is about to become one
 
-	env     *env.Env
-	set     *acting.Set
-	log     *pglog.Log
-	objects Copier
-	unfound func(name string) bool
-	peers   []peerState
+	env      *env.Env
+	set      *acting.Set
+	log      *pglog.Log
+	standing *Standing
+	objects  Copier
+	unfound  func(name string) bool
+	peers    []peerState
 }
 
 type peerState struct {
+	ahead       bool  // its log ends after this one
 	reading     bool  // objects are being read for it
 	unfixableAt int64 // since when it has needed an object that is damaged here too
 }
 
 // NewPrimary returns the primary's side of a PG. Unfound reports whether an object's repair has failed.
-func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log, objects Copier, unfound func(name string) bool) *Primary {
-	return &Primary{env: e, set: set, log: log, objects: objects, unfound: unfound,
+func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log, standing *Standing, objects Copier, unfound func(name string) bool) *Primary {
+	return &Primary{env: e, set: set, log: log, standing: standing, objects: objects, unfound: unfound,
 		sameLog: func(last wire.Version) bool { return last == log.Last() },
 		counts:  func(q *acting.Peer) bool { return !q.Learner || q == set.Pending }}
 }
@@ -70,12 +74,16 @@ func (p *Primary) ask(q *acting.Peer) {
 	e := p.env
 	q.SentAt = e.Now
 	e.Stats.Recons++
-	e.Out.Send(q.ID, &wire.Recon{PG: p.set.PG, Interval: p.set.Interval, Epoch: e.Map.Epoch, Last: p.log.Last(), Sent: e.Now})
+	e.Out.Send(q.ID, &wire.Recon{PG: p.set.PG, Interval: p.set.Interval, Epoch: e.Map.Epoch, Last: p.log.Last(), Sent: e.Now,
+		Committed: p.log.Committed()})
 }
 
 // Tick asks again, and proposes to drop a member that does not reconcile.
 func (p *Primary) Tick() {
 	e := p.env
+	if p.leaveIfBehind() {
+		return
+	}
 	for _, q := range p.set.Members() {
 		if q.Confirmed || p.peers[q.Index].reading {
 			continue
@@ -83,10 +91,31 @@ func (p *Primary) Tick() {
 		if e.Now-q.SentAt >= e.ResendNs {
 			p.ask(q)
 		}
+		if p.peers[q.Index].ahead && !p.standing.mayCut() {
+			q.ProgressAt = e.Now // it has answered, and waits for the other members' answers
+		}
 		if e.Now-q.ProgressAt > e.ReconNs && p.set.SinceProposal() > acting.ProposalGapNs {
 			p.set.ProposeDropSilent(q, "osd.%d does not reconcile", q.ID)
 		}
 	}
+}
+
+// leaveIfBehind proposes to drop this OSD if the members may have acknowledged writes that it lacks
+// (R10), and reports whether that is so. It returns as a learner.
+func (p *Primary) leaveIfBehind() bool {
+	members := p.set.Members()
+	notAhead := func(q *acting.Peer) bool { return !p.peers[q.Index].ahead }
+	switch {
+	case len(members) == 0 || p.standing.mayCut():
+		return false
+	case p.standing.forgotten:
+		p.set.ProposeLeave("osd.%d has forgotten acknowledged writes", p.env.ID)
+	case slices.ContainsFunc(members, notAhead):
+		return false
+	default:
+		p.set.ProposeLeave("osd.%d has restarted with the shortest log", p.env.ID)
+	}
+	return true
 }
 
 // Confirm takes a member's confirmation that its log ends at v, and reports whether it was new.
@@ -95,6 +124,7 @@ func (p *Primary) Confirm(q *acting.Peer, v wire.Version) bool {
 		return false
 	}
 	q.StartAt(v, p.env.Now)
+	p.standing.compare(v, wire.Version{})
 	return true
 }
 
@@ -114,6 +144,24 @@ func (p *Primary) OnState(from wire.OSDID, m *wire.ReconState) {
 	case p.set.Active: // it recovers the object like any other
 		p.env.Out.Send(q.ID, &wire.ReconFix{PG: p.set.PG, Interval: p.set.Interval, Common: m.Committed, Mends: true, Uncounted: true})
 	case !q.Learner:
+		p.compare(q, m)
+	}
+}
+
+// compare decides which of the two logs must give way, or waits for the other members' states.
+func (p *Primary) compare(q *acting.Peer, m *wire.ReconState) {
+	last := m.Committed
+	if n := len(m.Versions); n > 0 {
+		last = m.Versions[n-1]
+	}
+	p.peers[q.Index].ahead = p.log.Last().Less(last)
+	p.standing.compare(last, m.Committed)
+	switch {
+	case !p.standing.mayCut():
+		p.leaveIfBehind()
+	case last.Less(p.log.Committed()): // it may lack more than fits in one transaction
+		p.set.ProposeDrop(q, "osd.%d has forgotten acknowledged writes", q.ID)
+	default:
 		p.reconcile(q, m)
 	}
 }

@@ -21,6 +21,7 @@ type Objects interface {
 type ReplicaDeps struct {
 	Set       *acting.Set
 	Log       *pglog.Log
+	Standing  *Standing
 	Objects   Objects
 	TakeSpace func(n uint64) bool
 	Wake      func() // has TakeConfirmation called after the current batch of events
@@ -69,6 +70,7 @@ func (r *Replica) NewInterval() { *r = Replica{ReplicaDeps: r.ReplicaDeps, rules
 // OnRecon confirms a log with the primary's last version, which is equal to the primary's (R3).
 // Otherwise it sends the uncommitted entries.
 func (r *Replica) OnRecon(m *wire.Recon) {
+	r.Standing.compare(m.Last, m.Committed)
 	switch {
 	case r.reconciled && !r.confirm:
 		if r.Log.Last() == m.Last { // the confirmation was lost
@@ -163,6 +165,7 @@ func (r *Replica) install(s *stage) {
 		t.Objs = append(t.Objs, object.Install(&s.objs[i]))
 	}
 	r.Log.Submit(t)
+	r.Standing.Agreed()
 	r.finish()
 }
 

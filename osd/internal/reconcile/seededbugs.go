@@ -29,3 +29,6 @@ func (r *Replica) SeedBugs(faults env.Fault) {
 		}
 	}
 }
+
+// SeedBugs replaces the rules that faults switch off.
+func (s *Standing) SeedBugs(faults env.Fault) { s.compares = !faults.Has(env.PrimaryAlwaysWins) }

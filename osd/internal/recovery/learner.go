@@ -14,7 +14,6 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -129,10 +128,12 @@ func (l *Learner) Begin() {
 	l.askToStart()
 }
 
-// End is called when this OSD has become a member.
+// End is called when this OSD has become a member. An incomplete copy stays so, unless it is the only
+// member, which an operator has chosen (pg give-up).
 func (l *Learner) End() {
-	// Only an operator makes an incomplete copy a member, and then the only one (pg give-up).
-	must.Holdf(l.Whole() || len(l.Set.InSync) == 1, "%v: made a member in interval %d while it was being filled", l.Set, l.Set.Interval)
+	if !l.Whole() && len(l.Set.InSync) > 1 {
+		return
+	}
 	if l.state.phase != phaseNone {
 		l.state.phase = phaseNone
 		l.Log.SubmitMeta(wire.KV{Key: StateKey})

@@ -27,12 +27,12 @@ const (
 // replaced when it is found, so nothing else would recall that the disk has had any.
 type badReads struct {
 	path    string
-	counter func() uint64 // of this process
+	counter func() health.BadReads // of this process
 	log     zerolog.Logger
 
 	mu      sync.Mutex
 	record  badReadsRecord
-	counted uint64 // the part of the counter that has been added
+	counted health.BadReads // the part of the counter that has been added
 	unsaved bool
 	failing bool // the last save
 }
@@ -43,7 +43,7 @@ type badReadsRecord struct {
 	health.BadReads
 }
 
-func loadBadReads(path string, store wire.UUID, counter func() uint64, log zerolog.Logger) *badReads {
+func loadBadReads(path string, store wire.UUID, counter func() health.BadReads, log zerolog.Logger) *badReads {
 	b := &badReads{path: path, counter: counter, log: log}
 	text, err := os.ReadFile(path)
 	if err == nil {
@@ -65,9 +65,14 @@ func loadBadReads(path string, store wire.UUID, counter func() uint64, log zerol
 func (b *badReads) update(forget bool) (health.BadReads, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if n := b.counter(); n > b.counted {
-		b.record.Count, b.record.Last = b.record.Count+n-b.counted, time.Now().UTC()
-		b.counted, b.unsaved = n, true
+	if now := b.counter(); now.Count > b.counted.Count || now.Forgotten > b.counted.Forgotten {
+		if now.Count > b.counted.Count {
+			b.record.Count += now.Count - b.counted.Count
+			b.record.Last = time.Now().UTC()
+		}
+		b.record.Forgotten += now.Forgotten - b.counted.Forgotten
+		b.counted = now
+		b.unsaved = true
 	}
 	if forget {
 		b.record.BadReads, b.unsaved = health.BadReads{}, true

@@ -100,6 +100,7 @@ func osdMetrics(run *osdserver.Daemon) metrics.Source {
 		k.Count("osd_direct_reads_total", m.Stats.DirectReads)
 		k.Count("osd_compressions_total", m.Stats.Compressed, "compressed")
 		k.Count("osd_compressions_total", m.Stats.Incompressible, "incompressible")
+		k.Count("osd_forgotten_pgs_total", m.Stats.Forgotten)
 		k.Count("osd_corrupt_frames_total", m.Stats.CorruptFrames)
 		k.Put("osd_compressed_bytes", float64(m.CompressedBytes))
 		k.Put("osd_compression_saved_bytes", float64(m.CompressionSaving))

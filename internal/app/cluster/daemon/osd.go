@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
 	"github.com/capstan-fs/capstan/osd"
@@ -61,9 +62,9 @@ func osdCore(c *conf.Config) osd.Config {
 // watchOSD keeps for health what must outlast the process: the disk's bad reads, where the OSD runs
 // and why it ends. It returns the function that stops the OSD.
 func watchOSD(d *Daemon, run *osdserver.Daemon) (stop func() error) {
-	stopCounting := loadBadReads(d.dir.File(badReadsFile), run.UUID(), func() uint64 {
+	stopCounting := loadBadReads(d.dir.File(badReadsFile), run.UUID(), func() health.BadReads {
 		c := run.StoreState().Counters
-		return c.BadBlocks + c.BadPairs
+		return health.BadReads{Count: c.BadBlocks + c.BadPairs, Forgotten: run.Forgotten()}
 	}, d.env.Log).serve(d.admin)
 	state := run.StoreState()
 	running := wire.OSDNote{ID: wire.OSDID(run.Instance().Num), Instance: run.Instance(), Host: state.Host, Device: cmp.Or(encryption.DiskOf(d.dir.Path), state.Device, d.dir.Path)}

@@ -22,6 +22,8 @@ const (
 type BadReads struct {
 	Count uint64    `json:"count"`
 	Last  time.Time `json:"last,omitzero"`
+	// Forgotten counts the PGs in which the disk has lacked acknowledged writes.
+	Forgotten uint64 `json:"forgotten,omitempty"`
 }
 
 // diskWarnings judges the stores of the OSDs, which are given by name.
@@ -35,6 +37,9 @@ func diskWarnings(stores map[string]osdserver.StoreState, badReads map[string]Ba
 				when = ", last at " + bad.Last.Format(time.RFC3339)
 			}
 			out = append(out, warn("OSD_BAD_BLOCKS", name, "", "%s has met corrupt or unreadable data in %d reads%s", describeDisk(name, s), bad.Count, when))
+		}
+		if n := badReads[name].Forgotten; n > 0 {
+			out = append(out, warn("OSD_FORGOT_WRITES", name, "", "%s has forgotten acknowledged writes in %d PGs", describeDisk(name, s), n))
 		}
 		overdue, example = overdue+s.OverduePGs, cmp.Or(example, s.OverduePG)
 	}

@@ -160,6 +160,8 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 		Broken     uint64
 		Names      []string `json:"broken_names"`
 		MarkedLost uint64   `json:"marked_lost"`
+		NewerOn    []int    `json:"newer_on"`
+		Primary    int
 	}
 	if err := json.Unmarshal(dump, &rows); err != nil {
 		return err
@@ -167,6 +169,9 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 	var marked uint64
 	for _, r := range rows {
 		marked += r.MarkedLost
+		for _, id := range r.NewerOn {
+			s.warnFirst(warn("PG_OUTDATED", "pg "+r.PG, "", "pg %s: osd.%d has forgotten acknowledged writes, which osd.%d still has", r.PG, r.Primary, id))
+		}
 		if r.Broken == 0 {
 			continue
 		}

@@ -1,0 +1,45 @@
+package osdsim
+
+import "github.com/capstan-fs/capstan/clustermap"
+
+// runAndForget plays the faults of the run's class, and then cuts all power. One disk comes back as it
+// was earlier: a moment, as with a lost write cache, or seconds, as from an image.
+func (w *World) runAndForget() {
+	age := 1 + w.fate.Int64N([]int64{500 * ms, w.faultTime}[w.fate.IntN(2)])
+	w.runFor(w.faultTime - age)
+	n := w.nodes[w.fate.IntN(len(w.nodes))]
+	image := n.store.Image()
+	w.runFor(age)
+	for i := 0; i < 200 && !w.isOneOfThree(n); i++ {
+		w.runFor(100 * ms)
+	}
+
+	w.blackout = true
+	for _, x := range w.nodes {
+		x.crash()
+	}
+	w.runFor(5 * second) // until the last proposal has reached the monitors
+	w.blackout = false
+	if n.store.UUID() == image.UUID() && w.isOneOfThree(n) {
+		w.log("the disk of osd.%d goes back to an older state", n.id)
+		n.store = image
+		n.forgot = true
+		w.res.Forgot++
+	}
+}
+
+// isOneOfThree reports whether each PG that has n as a member has two other members with their disks.
+func (w *World) isOneOfThree(n *node) bool {
+	for _, cfg := range w.mon.M.PGs {
+		others := 0
+		for _, mb := range cfg.InSync {
+			if mb.ID != n.id && w.nodes[mb.ID].store.UUID() == mb.UUID {
+				others++
+			}
+		}
+		if others < 2 && cfg.Has(clustermap.Member{ID: n.id, UUID: n.store.UUID()}) {
+			return false
+		}
+	}
+	return true
+}
