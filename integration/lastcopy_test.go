@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -34,17 +35,13 @@ func withBadBlocks(t *testing.T) (*harness.Cluster, []byte) {
 	return c, data
 }
 
-// changeWithoutLastCopy stops osd.2, and returns a mount on which changes of both files have failed.
+// changeWithoutLastCopy stops osd.2, and returns a mount that has changed both files.
 func changeWithoutLastCopy(t *testing.T, c *harness.Cluster) string {
 	c.Kill("osd.2")
 	m := c.Mount()
 	shellIn(t, m, "Input/output error", "cat written shortened >/dev/null")
-	shellIn(t, m, "Input/output error", "dd if=/dev/zero of=written bs=4k count=1 conv=notrunc,fsync")
+	sh(t, m, "printf x | dd of=written conv=notrunc,fsync status=none")
 	sh(t, m, "truncate -s 300K shortened")
-	testkit.Await(t, "the rank's failed truncation", func() bool {
-		out, err := c.Run("health")
-		return err != nil && strings.Contains(out, "METADATA_DAMAGED")
-	})
 	return m
 }
 
@@ -77,4 +74,31 @@ func TestTheLastGoodCopyOnADownOSDCanBeGivenUp(t *testing.T) {
 	clear(data[256<<10 : 260<<10])
 	awaitRepaired(t, m+"/written", data)
 	awaitRepaired(t, m+"/shortened", data[:300<<10])
+}
+
+func TestAnOlderDiskImageIsBroughtUpToDate(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osd-size", "64MiB"))
+	writeAndStop := func(text string) {
+		c.AwaitClean()
+		m := c.Mount()
+		sh(t, m, `for i in $(seq 30); do seq 16384 | sed "s/.*/$1/" | dd of=$i bs=64K conv=notrunc,fsync status=none; done`, text)
+		c.Unmount(m)
+		c.Stop()
+	}
+	image := t.TempDir() + "/image"
+	writeAndStop("old")
+	sh(t, c.Dir, `cp -a osd.1 "$1"`, image)
+	c.Start()
+	writeAndStop("new")
+	sh(t, c.Dir, `rm -r osd.1; mv "$1" osd.1`, image)
+	c.Start()
+	m := c.Mount()
+	for i := 1; i <= 30; i++ {
+		awaitRepaired(t, fmt.Sprint(m, "/", i), bytes.Repeat([]byte("new\n"), 16<<10))
+	}
+	c.AwaitClean()
+	testkit.Await(t, "health names the disk", func() bool {
+		out, _ := c.Run("health") // it fails if it warns
+		return strings.Contains(out, "osd.1 (") && strings.Count(out, "OSD_FORGOT_WRITES") == 1
+	})
 }

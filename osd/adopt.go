@@ -29,6 +29,7 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	p.reconciler.NewInterval()
 	p.source.NewInterval()
 	p.learner.NewInterval()
+	p.release.NewInterval()
 	p.deleter.NewInterval()
 	p.repairs.NewInterval()
 	p.scrubs.NewInterval()

@@ -83,12 +83,6 @@ func (p *pg) damageOf(name string) wire.Damage {
 // mayReturn reports whether an OSD that is away may have data that an object lacks.
 func (p *pg) mayReturn(name string) bool { return p.coder.MayReturn(name) || p.repairs.MayReturn(name) }
 
-// losesAwaited reports whether an operation must fail, because its steps for an object would outdate
-// what may be the last good copy of some bytes.
-func (p *pg) losesAwaited(q *op, name string, steps []wire.ObjOp) bool {
-	return p.repairs.WouldLose(name, steps) && !q.mayLoseAwaited()
-}
-
 // mayLoseAwaited is true for an administrator's repairs, and for the writes of a rank, which would
 // stop if it could not append to its journal.
 func (q *op) mayLoseAwaited() bool {

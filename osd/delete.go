@@ -19,22 +19,37 @@ func (p *pg) abandon() {
 	}
 }
 
-// mayDelete reports whether the local copy is of no use. A former member returns only as a learner
-// (M2), so deleting its copy is always safe. It waits until the PG has all its members, and for
-// StrayNs, so that an OSD that soon returns can recover from the log.
+// mayDelete reports whether the local copy is of no use, except for the objects that the release keeps.
+// A nearly full disk does not wait for the read-back.
 func (p *pg) mayDelete() bool {
-	e, s := &p.o.env, p.set
-	down := func(m clustermap.Member) bool { return !e.Map.IsUp(m) }
 	if p.removed {
 		return true
 	}
+	if !p.isSurplus() {
+		return false
+	}
+	a := p.release.Answer()
+	return p.objects.Count() == 0 || !a.KeepAll && (a.ReadBack || !p.o.space.StaysBelowNearFull(0))
+}
+
+// isSurplus reports whether the PG has all its members without this OSD. It waits for StrayNs, so that
+// an OSD that soon returns can recover from the log.
+func (p *pg) isSurplus() bool {
+	e, s := &p.o.env, p.set
+	down := func(m clustermap.Member) bool { return !e.Map.IsUp(m) }
 	strayForLong := s.Role == acting.None && e.Now-s.AdoptedAt >= p.o.cfg.StrayNs
 	return strayForLong && !s.Undersized() && len(s.InSync) > 0 && len(s.Learners) == 0 && !slices.ContainsFunc(s.InSync, down)
 }
 
 // deleteTick starts or resumes the deletion. The store first records that the copy is not whole.
 func (p *pg) deleteTick() {
-	if p.deleter.Done() || !p.mayDelete() {
+	if p.deleter.Done() {
+		return
+	}
+	if p.isSurplus() && p.objects.Count() > 0 {
+		p.release.Ask()
+	}
+	if !p.mayDelete() {
 		return
 	}
 	// To find an emptied PG empty, the store would have to pass over all objects of the others.
@@ -51,6 +66,7 @@ func (p *pg) emptied() {
 	p.log.Clear()
 	p.learner.Forget()
 	p.scrubs.Forget()
+	p.repairs.Forget()
 	if !p.removed {
 		p.o.env.Stats.Strays++
 	}

@@ -91,7 +91,11 @@ func (p *pg) fromPrimary(ev *Event) {
 			p.learner.OnCopy(p.set.Primary, m, ev.Data, ev.Sums)
 		}
 	case *wire.ScrubReq:
-		p.scrubs.OnRequest(m)
+		if m.Damaged != "" {
+			p.repairs.OnList(m.Damaged)
+		} else {
+			p.scrubs.OnRequest(m)
+		}
 	case *wire.ObjMend:
 		p.repairs.OnMend(m, ev.Data)
 	}

@@ -1,12 +1,15 @@
 package osd
 
 import (
+	"encoding/binary"
+	"hash/crc32"
 	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/repair"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,16 +63,11 @@ func (w *trio) wantErrno(r request, want uint32) {
 	}
 }
 
-func TestNoChangeOutdatesAGoodCopyOnADownOSD(t *testing.T) {
+func TestABadBlockIsNeitherCutNorCopiedWhileADownOSDMayHaveIt(t *testing.T) {
 	snapshot := &wire.Keep{ID: 7}
 	for name, r := range map[string]request{
 		"truncation within the block": {aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: badBlockAt + 1}},
-		"truncation behind it":        {aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: badBlockEnd + 1}},
-		"write before it":             {aMount, nil, writeStep(0, 1)},
-		"append":                      {aMount, nil, writeStep(uint64(len(threeBlocks)), 1)},
-		"hole before it":              {aMount, nil, wire.ObjOp{Kind: wire.ObjZero, Len: badBlockAt}},
 		"overwrite after a snapshot":  {aMount, snapshot, writeStep(badBlockAt, badBlockEnd-badBlockAt)},
-		"removal after a snapshot":    {aRank, snapshot, wire.ObjOp{Kind: wire.ObjRemove}},
 		"copy into a clone":           {aMount, nil, wire.ObjOp{Kind: wire.ObjUnreadable, Excl: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -80,6 +78,135 @@ func TestNoChangeOutdatesAGoodCopyOnADownOSD(t *testing.T) {
 			w.wantContent("o", []byte(threeBlocks))
 			w.wantErrno(r, 0)
 		})
+	}
+}
+
+var cutBadBlock = request{aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: badBlockAt + 1}}
+
+func (w *trio) hasGoodBlock(i int) bool {
+	return w.stores[i].Holds("o", badBlockAt, []byte(threeBlocks[badBlockAt:badBlockEnd]))
+}
+
+func TestAnOlderVersionRepairsABlock(t *testing.T) {
+	for name, r := range map[string]request{
+		"truncation behind it":     {aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: badBlockEnd + 1}},
+		"write before it":          {aMount, nil, writeStep(0, 1)},
+		"append":                   {aMount, nil, writeStep(uint64(len(threeBlocks)), 1)},
+		"removal after a snapshot": {aRank, &wire.Keep{ID: 7}, wire.ObjOp{Kind: wire.ObjRemove}},
+		"hole before it":           {aMount, nil, wire.ObjOp{Kind: wire.ObjZero, Len: badBlockAt}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := withLastCopyAway(t)
+			w.wantErrno(r, 0)
+			w.learning(3)
+			w.run(60)
+			if !w.hasGoodBlock(0) || !w.hasGoodBlock(2) {
+				t.Error("the block is not repaired")
+			}
+		})
+	}
+}
+
+func TestALearnerKeepsABlockThatItsCopyLacks(t *testing.T) {
+	w := withLastCopyAway(t)
+	w.wantErrno(request{aMount, nil, writeStep(0, 1)}, 0)
+	w.lose = func(_ wire.OSDID, m wire.Message) bool { return m.WireType() == wire.TObjFetched }
+	w.learning(3)
+	w.run(100)
+	newest, _ := w.stores[0].Stat(testPG, "o")
+	if w.hasGoodBlock(0) || !w.hasGoodBlock(2) || !w.stores[2].Sound(testPG, "o", newest.Version) {
+		t.Error("the learner alone should have the whole object")
+	}
+}
+
+func TestAnOverwrittenBlockIsNotRepairedWithItsOldContent(t *testing.T) {
+	sealed := func(s string) string {
+		sum := crc32.Checksum([]byte(s), crc32.MakeTable(crc32.Castagnoli))
+		return string(binary.LittleEndian.AppendUint32([]byte(s), sum))
+	}
+	for older, newer := range map[string]string{"older": "newer", sealed("older"): sealed("newer")} {
+		w := newTrio(t)
+		w.put("o", older)
+		w.away(2)
+		w.put("o", newer)
+		w.stores[0].Damage(testPG, "o")
+		w.stores[1].Damage(testPG, "o")
+		w.learning(3)
+		w.run(200)
+		if got, errno := w.get("o"); errno != object.EIO {
+			t.Errorf("%q reads as %q", newer, got)
+		}
+	}
+}
+
+func TestDamageIsKnownToANewPrimaryAfterARestart(t *testing.T) {
+	w := withLastCopyAway(t)
+	w.stores[2].Damage(testPG, "o")
+	w.run(3)
+	for i := range w.osds {
+		w.startFrom(i, w.stores[i].Image())
+	}
+	w.configure(3, []wire.OSDID{1, 0})
+	w.run(30)
+	if s := w.osds[1].Query(w.now)[0]; s.Broken != 1 {
+		t.Errorf("the new primary reports %+v", s)
+	}
+	w.configure(4, []wire.OSDID{0, 1})
+	w.put("o", "rewritten")
+	w.run(150)
+	if list := w.stores[1].Meta(testPG, repair.ListKey); len(list) > 0 {
+		t.Errorf("the member still lists %q", list[0].Val)
+	}
+}
+
+// withStray returns a trio whose PG is complete without osd.2. Only that has the second block of "o",
+// and nobody knows.
+func withStray(t *testing.T) *trio {
+	w := newTrio(t)
+	w.put("o", threeBlocks)
+	w.put("sound", "data")
+	w.configure(2, []wire.OSDID{0, 1})
+	pools := w.osds[2].env.Map.Pools
+	pool := pools[testPG.Pool]
+	pool.Size = 2
+	pools[testPG.Pool] = pool
+	for _, store := range w.stores[:2] {
+		store.DamageAt(testPG, "o", badBlockAt, 1)
+	}
+	return w
+}
+
+func TestAFormerMemberKeepsWhatCannotBeReadBack(t *testing.T) {
+	w := withStray(t)
+	if unread, _ := w.osds[2].ReadBack(); unread != 1 {
+		t.Errorf("%d PGs are unread", unread)
+	}
+	w.lose = func(_ wire.OSDID, m wire.Message) bool { return m.WireType() == wire.TObjFetched }
+	w.run(800)
+	if _, damaged := w.osds[2].ReadBack(); damaged != 1 || w.stores[2].Count(testPG) != 1 || !w.hasGoodBlock(2) {
+		t.Fatalf("it has %d objects, and %d PGs need them", w.stores[2].Count(testPG), damaged)
+	}
+	w.lose = nil
+	w.run(200)
+	if !w.hasGoodBlock(0) || len(w.stores[2].PGs()) > 0 {
+		t.Errorf("repaired: %v; the former member has %v", w.hasGoodBlock(0), w.stores[2].PGs())
+	}
+}
+
+func TestAFormerMemberDoesNotWaitForAPrimaryOfAnOlderRelease(t *testing.T) {
+	w := withStray(t)
+	w.lose = func(_ wire.OSDID, m wire.Message) bool {
+		switch m := m.(type) {
+		case *wire.OSDPing:
+			m.Stray = nil
+		case *wire.OSDPong:
+			m.ReadsBack = false
+		}
+		return false
+	}
+	w.run(800)
+	if pgs := w.stores[2].PGs(); len(pgs) > 0 {
+		t.Errorf("it still has %v", pgs)
 	}
 }
 
@@ -103,19 +230,19 @@ func TestADownOSDStopsNoJournalAndNoRepair(t *testing.T) {
 	withLastCopyAway(t).wantErrno(request{aTool, nil, lostdata.RevivedStep()}, 0)
 }
 
-func TestChangesResumeWhenTheDownOSDIsRemoved(t *testing.T) {
+func TestACutResumesWhenTheDownOSDIsRemoved(t *testing.T) {
 	w := withLastCopyAway(t)
 	w.changeMap(func(m *clustermap.OSDMap, _ *clustermap.Coding) { delete(m.OSDs, 2) })
 	w.run(300)
-	w.wantErrno(request{aMount, nil, writeStep(0, 1)}, 0)
+	w.wantErrno(cutBadBlock, 0)
 }
 
-func TestChangesFailUntilTheReturnedOSDHasAnswered(t *testing.T) {
+func TestACutFailsUntilTheReturnedOSDHasAnswered(t *testing.T) {
 	w := withLastCopyAway(t)
 	w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 2 }
 	w.learning(3)
 	w.run(300)
-	w.wantErrno(request{aMount, nil, writeStep(0, 1)}, object.EIO)
+	w.wantErrno(cutBadBlock, object.EIO)
 	w.lose = nil
 	w.run(300)
 	w.wantContent("o", []byte(threeBlocks))

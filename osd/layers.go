@@ -152,11 +152,6 @@ func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
 			return nil, false
 		}
 	}
-	loses := func(c layers.Change) bool { return p.losesAwaited(q, c.Name, c.Muts) }
-	if p.losesAwaited(q, q.msg.Object, w.muts) || slices.ContainsFunc(w.changes, loses) {
-		x.Errno, x.Muts = object.EIO, nil
-		return nil, true
-	}
 	x.Errno, x.Muts = w.errno, w.muts
 	if growth > 0 && !p.mayPreserve(q.msg, growth+object.Growth(w.muts)) {
 		x.Errno, x.Muts = object.ENOSPC, nil

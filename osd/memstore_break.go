@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"bytes"
 	"errors"
 	"hash/crc32"
 	"slices"
@@ -21,13 +22,17 @@ func (s *MemStore) DamageAt(pg wire.PGID, name string, off, n uint64) {
 	defer s.mu.Unlock()
 	for _, m := range []map[wire.PGID]*memPG{s.cur, s.dur} {
 		if p := m[pg]; p != nil && p.objs[name] != nil {
-			p.objs[name].damage(off, n)
+			p.objs[name].damage(off, n, false)
 		}
 	}
 }
 
-func (o *memObj) damage(off, n uint64) {
+func (o *memObj) damage(off, n uint64, mark bool) {
+	if o.marked == nil {
+		o.marked = map[uint64]bool{}
+	}
 	for b := off / memBlock; b < uint64(len(o.bad)) && b*memBlock < off+n; b++ {
+		o.marked[b] = mark || o.bad[b] && o.marked[b]
 		o.bad[b] = true
 	}
 }
@@ -162,4 +167,34 @@ func (s *MemStore) Image() *MemStore {
 		image.cur[id], image.dur[id] = pg.clone(), pg.clone()
 	}
 	return image
+}
+
+// BlockSum returns the checksum that the block at off should have. It reports false for a hole.
+func (s *MemStore) BlockSum(pg wire.PGID, name string, off uint64) (uint32, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o, b := s.obj(pg, name), off/memBlock
+	if o == nil || off >= uint64(len(o.data)) || !o.blocks[b] {
+		return 0, false
+	}
+	var padded [memBlock]byte
+	copy(padded[:], o.data[b*memBlock:])
+	sum := wire.SumBlocks(nil, padded[:])[0]
+	if o.bad[b] && o.marked[b] {
+		return ^sum, true
+	}
+	return sum, true
+}
+
+// Holds reports whether a crash would leave these bytes readable in an object of any PG; for tests.
+func (s *MemStore) Holds(name string, off uint64, data []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.dur {
+		o := p.objs[name]
+		if o != nil && off < uint64(len(o.data)) && !o.anyBad(off, uint64(len(data))) && bytes.HasPrefix(o.data[off:], data) {
+			return true
+		}
+	}
+	return false
 }

@@ -89,6 +89,8 @@ const (
 	FaultAttemptsForgotten = Fault(env.AttemptsForgotten) // an object that did not shrink is tried again (CP5)
 
 	FaultPrimaryAlwaysWins = Fault(env.PrimaryAlwaysWins) // a primary whose disk has forgotten writes overwrites the others (R10)
+	FaultRepairByVersion   = Fault(env.RepairByVersion)   // only a copy of the same version repairs a block (R11)
+	FaultNoReadBack        = Fault(env.NoReadBack)        // a former member deletes its copy without asking (R12)
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -509,11 +511,12 @@ func (o *OSD) peerMsg(ev *Event) {
 	switch m := ev.Msg.(type) {
 	case *wire.OSDPing:
 		o.wantEpoch(m.Epoch)
-		o.eff.send(from, &wire.OSDPong{Epoch: o.env.Map.Epoch, Full: o.space.Fullness()})
+		o.onPing(from, m)
 		return
 	case *wire.OSDPong:
 		o.wantEpoch(m.Epoch)
 		o.space.SetPeer(from, m.Full)
+		o.onPong(from, m)
 		return
 	}
 	if !o.lives || o.env.Map.OSDs[from].Instance != ev.From {

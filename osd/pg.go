@@ -38,6 +38,7 @@ type pg struct {
 	leases   *lease.Leases
 	repairs  *repair.Repairer
 	scrubs   *scrub.Scrubber
+	release  *deletion.Release
 	deleter  *deletion.Deleter
 	coder    *coder.Coder
 
@@ -82,8 +83,9 @@ func newPG(o *OSD, id wire.PGID) *pg {
 		TakeSpace: o.space.Take, Busy: p.busy, Retry: p.runParked})
 	p.scrubs = scrub.New(e, scrub.Deps{Set: set, Log: log, Objects: objects, Repairer: p.repairs,
 		Disk: p.disk, TakeSpace: p.claim.Take, Busy: p.busy})
+	p.release = deletion.NewRelease(e, set, log)
 	p.deleter = deletion.New(deletion.Deps{Disk: p.disk, Objects: objects, Submit: log.Submit,
-		Allowed: p.mayDelete, Emptied: p.emptied})
+		Allowed: p.mayDelete, Keeps: p.release.Keeps, Emptied: p.emptied})
 	p.coder = p.newCoder()
 
 	p.lostCount = lostcount.New(objects, p.disk)
@@ -126,6 +128,7 @@ func (o *OSD) load(id wire.PGID) error {
 	if err := p.log.Load(l.Tail, l.Committed, entries, meta); err != nil {
 		return err
 	}
+	p.repairs.Load(meta(repair.ListKey))
 	p.scrubs.Load(meta(scrub.RecordKey))
 	return p.learner.Load(meta(recovery.StateKey))
 }

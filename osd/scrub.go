@@ -45,7 +45,7 @@ func (o *OSD) Scrubbed(id wire.PGID) ScrubSum {
 // scheduleScrub starts the deep scrub that has been due longest. An OSD leads one at a time, and
 // none in a PG that is recovering.
 func (o *OSD) scheduleScrub() {
-	if o.cfg.ScrubNs == 0 {
+	if o.scheduleReadBack() || o.cfg.ScrubNs == 0 {
 		return
 	}
 	var next *pg

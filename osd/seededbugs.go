@@ -57,7 +57,7 @@ func (o *OSD) seedBugs(f Fault) {
 
 func (p *pg) seedBugs() {
 	components := []interface{ SeedBugs(env.Fault) }{p.log, p.objects, p.leases, p.repairs, p.scrubs, p.coder,
-		p.members, p.sender, p.peering, p.source, p.learner, p.reconciler, p.receiver, p.standing}
+		p.members, p.sender, p.peering, p.source, p.learner, p.reconciler, p.receiver, p.standing, p.release}
 	for _, c := range components {
 		c.SeedBugs(env.Fault(p.o.cfg.Faults))
 	}

@@ -120,6 +120,7 @@ func (c *pg) bornOf(p *pg, of func(string) wire.PGID) {
 	c.learner.Inherit(p.learner)
 	c.standing.Inherit(p.standing)
 	c.leases.Inherit(p.leases)
+	c.repairs.Inherit(p.repairs)
 	c.scrubs.Inherit(p.scrubs)
 }
 

@@ -62,7 +62,7 @@ func (p *pg) execWrite(q *op) (x object.Result, view *object.View, ready bool) {
 // operation must wait for a repair instead.
 func (p *pg) admitDamage(q *op, x *object.Result, view *object.View) bool {
 	switch name := q.msg.Object; {
-	case lacksShards(view), x.Errno == 0 && p.losesAwaited(q, name, x.Muts):
+	case lacksShards(view):
 		x.Errno, x.Muts = object.EIO, nil
 	case !p.meetsDamage(name, x, p.nextVersion()):
 	case p.busy(name): // no replica is sure to have the newest state
@@ -71,6 +71,8 @@ func (p *pg) admitDamage(q *op, x *object.Result, view *object.View) bool {
 	case p.repairs.Repair(name):
 		q.why = whyHeal
 		return false
+	case p.repairs.CutsAwaited(name, x.Muts) && !q.mayLoseAwaited():
+		x.Errno, x.Muts = object.EIO, nil
 	case x.Errno != 0 || !object.OnlyShortens(x.Muts): // the block at the new end just stays damaged
 		x.Errno, x.Muts = object.EIO, nil
 	}
@@ -168,7 +170,7 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 		c := e.Change()
 		t.Objs = []object.Change{c}
 		o.space.Spend(object.Growth(c.Muts))
-		p.repairs.Changed(name)
+		p.repairs.Changed(name, c.Muts)
 		if c.Replace || c.Remove {
 			p.repairs.Replaced(name)
 		}

@@ -38,6 +38,9 @@ remain. To undo it, run osd in.`,
 			if err != nil {
 				return err
 			}
+			if err := repair.WaitReadBack(cmd.Context(), env, id, func(waitsFor string) { cmd.PrintErrln(waitsFor) }); err != nil {
+				return err
+			}
 			if asJSON {
 				return printJSON(cmd, map[string]any{"osd": id, "safe": true})
 			}

@@ -25,7 +25,7 @@ var osdComponents = map[string]string{
 	"shards":      "object sched",
 	"coder":       "acting pglog object sched blockmap",
 	"lostcount":   "sched",
-	"deletion":    "pglog object sched",
+	"deletion":    "acting pglog object sched",
 }
 
 func init() {

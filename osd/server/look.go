@@ -23,8 +23,26 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("perf", func(json.RawMessage) (any, error) { return d.Perf(), nil })
 	reg.Register("store", func(json.RawMessage) (any, error) { return d.StoreState(), nil })
 	reg.Register("network", func(json.RawMessage) (any, error) { return d.NetworkState(), nil })
+	reg.Register("read-back", func(json.RawMessage) (any, error) { return d.readBack(), nil })
 	reg.Register("saved-maps", func(json.RawMessage) (any, error) { return d.savedMaps() })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.slowThreshold()), nil })
+}
+
+// readBack has the PGs that this OSD has left read back now, and says what its copies are still needed
+// for. It returns "" if they are not.
+func (d *Daemon) readBack() string {
+	need := fmt.Sprintf("osd.%d is stopping", d.cfg.ID)
+	d.enter(func(int64) {
+		switch unread, damaged := d.core.ReadBack(); {
+		case unread > 0:
+			need = fmt.Sprintf("%d PGs that have left osd.%d are being read back", unread, d.cfg.ID)
+		case damaged > 0:
+			need = fmt.Sprintf("osd.%d may have the best copy of objects in %d PGs: see `capstan health`", d.cfg.ID, damaged)
+		default:
+			need = ""
+		}
+	})
+	return need
 }
 
 // StoreState is what `capstan daemon osd.N store` shows.

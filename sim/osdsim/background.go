@@ -29,7 +29,7 @@ func (n *node) job(f osd.Fetch, took int64) {
 
 // scrubPeriod makes half of the runs without damage scrub all the time.
 func (w *World) scrubPeriod() int64 {
-	if w.weight[bRot]+w.weight[bDrift] > 0 || w.opt.Seed/uint64(len(classes))%2 == 1 {
+	if w.opt.Ledger || w.weight[bRot]+w.weight[bDrift] > 0 || w.opt.Seed/uint64(len(classes))%2 == 1 {
 		return 0
 	}
 	return second / 2

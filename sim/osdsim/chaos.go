@@ -69,6 +69,7 @@ func (w *World) chaos() {
 			w.log("osd.%d loses its disk", n.id)
 			n.crash()
 			n.store = w.newStore()
+			w.ledger.writeOff(w.ledger.blocks...)
 			w.revive(n, w.away())
 		}
 	case bFreeze:
@@ -197,7 +198,7 @@ func (w *World) rot(n *node) {
 			continue
 		}
 		ob := obs[w.rng.IntN(len(obs))]
-		if w.goodElsewhere(id, ob, n, nil) {
+		if !inLedger(ob.Name) && w.goodElsewhere(id, ob, n, nil) {
 			w.spoil(n, id, ob.Name)
 			w.res.Rot++
 		}
@@ -251,7 +252,7 @@ func (w *World) holdsGood(n *node) bool {
 				continue
 			}
 			for _, ob := range x.store.ListObjects(id, "", 1000) {
-				if n.store.Sound(id, ob.Name, ob.Version) && !x.store.Sound(id, ob.Name, ob.Version) && !w.goodElsewhere(id, ob, n, x) {
+				if !inLedger(ob.Name) && n.store.Sound(id, ob.Name, ob.Version) && !x.store.Sound(id, ob.Name, ob.Version) && !w.goodElsewhere(id, ob, n, x) {
 					return true
 				}
 			}

@@ -37,7 +37,7 @@ func (w *World) committed(pg wire.PGID, h *wire.LogEntry) {
 	if w.watch[pg].Less(h.Version) {
 		w.watch[pg] = h.Version
 	}
-	if w.coded != nil && pg.Pool == w.coded.id {
+	if w.coded != nil && pg.Pool == w.coded.id || inLedger(h.Object) {
 		return // its objects have many blocks, and a write leaves the damage in the others
 	}
 	// What commits is readable on every member that has it as its newest, unless it has rotted since. A
@@ -151,7 +151,7 @@ func (w *World) unsettled() string {
 		}
 	}
 	for pg, cfg := range w.mon.M.PGs {
-		if len(cfg.InSync) != min(3, len(w.nodes)) || cfg.Primary == wire.NoOSD {
+		if len(cfg.InSync) != min(w.replicas, len(w.nodes)) || cfg.Primary == wire.NoOSD {
 			return fmt.Sprintf("pg %v: S is %v, primary %d", pg, members(cfg.InSync), cfg.Primary)
 		}
 		for _, mb := range cfg.InSync { // a disk was lost a moment ago, and no map says so yet
@@ -258,6 +258,7 @@ func (w *World) sameVersions() {
 // final compares replicas byte for byte and judges the histories.
 func (w *World) final() {
 	w.scrubAll()
+	w.ledger.final()
 	done := false
 	w.finalReads(func() { done = true })
 	for i := 0; i < 20 && !done && w.err == nil; i++ {

@@ -53,14 +53,14 @@ type shardOf struct {
 
 // watchedStore shows each transaction to the checker.
 type watchedStore struct {
-	osd.Store
+	summedStore
 	n *node
 }
 
 func (s watchedStore) Submit(t *osd.Txn, done func(error)) {
 	p := s.n.w.coded
 	if p == nil || t.PG.Pool&^shardPool != p.id {
-		s.Store.Submit(t, done)
+		s.summedStore.Submit(t, done)
 		return
 	}
 	if t.PG.Pool == p.id && len(t.Append) == 1 && len(t.Objs) == 1 {
@@ -72,7 +72,7 @@ func (s watchedStore) Submit(t *osd.Txn, done func(error)) {
 			p.deleting(s.n, o.Name)
 		}
 	}
-	s.Store.Submit(t, done)
+	s.summedStore.Submit(t, done)
 }
 
 func (p *codedPool) deleting(n *node, shard string) {

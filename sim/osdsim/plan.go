@@ -14,21 +14,23 @@ import (
 // earn their place are narrow, a few steps in one order within one lease. So each class leans
 // towards one of them, and draws the rest.
 type plan struct {
-	osds      int
-	pgs       uint32
-	nclients  int
-	objects   int
-	mix       [5]int  // of kinds of operations
-	pace      int64   // rest of a client between two operations, mostly
-	rest      int64   // and sometimes
-	readers   bool    // some clients read with old maps, others write with new ones
-	anyRead   float64 // of reads: asked of any member
-	rotAll    float64 // of what rots: does so on every OSD
-	fetched   float64 // of reads: their bytes come later, from a disk that takes its time
-	parts     int     // bytes of an omap that are copied at a time; 0: as many as there are
-	room      int     // objects that a small disk holds; 0: disks are never full
-	faultTime int64
-	set       mon.Settings
+	osds       int
+	pgs        uint32
+	nclients   int
+	objects    int
+	mix        [5]int  // of kinds of operations
+	pace       int64   // rest of a client between two operations, mostly
+	rest       int64   // and sometimes
+	readers    bool    // some clients read with old maps, others write with new ones
+	anyRead    float64 // of reads: asked of any member
+	rotAll     float64 // of what rots: does so on every OSD
+	fetched    float64 // of reads: their bytes come later, from a disk that takes its time
+	parts      int     // bytes of an omap that are copied at a time; 0: as many as there are
+	room       int     // objects that a small disk holds; 0: disks are never full
+	faultTime  int64
+	replicas   int
+	strayAfter int64 // see osd.Config.StrayNs
+	set        mon.Settings
 
 	loss    float64 // of messages
 	lateMsg float64 // a message takes long
@@ -224,10 +226,11 @@ var classes = []class{
 // drawPlan: first what all classes share, then what the class says.
 func (w *World) drawPlan() {
 	w.plan = plan{osds: 3, pgs: 1, nclients: 3, objects: 4, mix: [5]int{6, 5, 3, 1, 3}, pace: 400 * ms, rest: 2 * second, faultTime: 10 * second,
-		loss:    []float64{0, 0.002, 0.02}[w.rng.IntN(3)],
-		lateMsg: []float64{0.002, 0.02}[w.rng.IntN(2)],
-		lateMap: []float64{0.02, 0.2}[w.rng.IntN(2)],
-		stats:   300 * ms, awayMin: 50 * ms, awayMax: 6 * second,
+		loss:     []float64{0, 0.002, 0.02}[w.rng.IntN(3)],
+		lateMsg:  []float64{0.002, 0.02}[w.rng.IntN(2)],
+		lateMap:  []float64{0.02, 0.2}[w.rng.IntN(2)],
+		replicas: 3, strayAfter: 12 * second,
+		stats: 300 * ms, awayMin: 50 * ms, awayMax: 6 * second,
 		calm:         []int64{700 * ms, 2 * second, 4 * second}[w.rng.IntN(3)],
 		killAtFix:    []float64{0, 0.5}[w.rng.IntN(2)],
 		killAtRepl:   []float64{0, 0, 0.004, 0.02}[w.rng.IntN(4)],
@@ -268,6 +271,11 @@ func (w *World) drawPlan() {
 	}
 	if w.opt.Code {
 		w.leanCoded()
+	}
+	if w.opt.Ledger {
+		w.replicas = 2 + w.fate.IntN(2)
+		w.strayAfter = 2 * second
+		w.room = 0 // a nearly full disk waits for no read-back
 	}
 	w.res.Class = c.name
 }

@@ -26,6 +26,7 @@ type Options struct {
 	Code      bool // a second pool is erasure-coded (coded.go)
 	Compress  bool // and compressed (compressed.go)
 	Forget    bool // the faults end with a power cut, after which one disk is older (forget.go)
+	Ledger    bool // single blocks rot on any disk, with two or three replicas (ledger.go)
 	Filler    int  // objects of that pool that are written only once
 	Verbose   func(format string, args ...any)
 	Result    *Result   // filled in when not nil
@@ -88,11 +89,12 @@ type World struct {
 	changes  int
 
 	plan
-	born  map[wire.PGID]birth        // of PGs that came out of others
-	watch map[wire.PGID]wire.Version // I1: the newest version that a primary committed
-	lost  bool                       // a disk loss that nobody can be blamed for
-	res   Result
-	coded *codedPool // nil without Options.Code
+	born   map[wire.PGID]birth        // of PGs that came out of others
+	watch  map[wire.PGID]wire.Version // I1: the newest version that a primary committed
+	lost   bool                       // a disk loss that nobody can be blamed for
+	res    Result
+	ledger ledger
+	coded  *codedPool // nil without Options.Code
 }
 
 type tidKey struct {
@@ -199,7 +201,7 @@ func Run(opt Options) (err error) {
 		}
 	}()
 	w.drawPlan()
-	w.mon = newMon(w, w.pgs, 3, 1+w.rng.IntN(2))
+	w.mon = newMon(w, w.pgs, w.replicas, 1+w.rng.IntN(2))
 	for i := range w.osds {
 		n := &node{w: w, id: wire.OSDID(i), weight: uint32(1+w.rng.IntN(16)) << 14, rate: 1 + 0.0099*w.rng.Float64(), offset: w.between(0, 1000*second)}
 		n.store = w.newStore()
@@ -225,6 +227,9 @@ func Run(opt Options) (err error) {
 	}
 	if w.opt.Code {
 		w.addCodedPool()
+	}
+	if w.opt.Ledger {
+		w.ledger.start(w)
 	}
 	if w.opt.Forget {
 		w.runAndForget()
@@ -282,6 +287,7 @@ func (w *World) mapChanged(old, now *clustermap.OSDMap) {
 	}
 	w.divided(old, now)
 	w.coded.mapChanged(now)
+	w.ledger.mapChanged(now)
 	w.mustHave(now)
 	for _, n := range w.nodes {
 		w.sendMap(n)
@@ -331,7 +337,7 @@ func (n *node) start() {
 		n.store.SetSlow(func() bool { return w.dice(w.fetched) }, w.opt.Faults&osd.FaultFetchTorn != 0)
 	}
 	n.core = osd.New(osd.Config{ID: n.id, Instance: n.inst, LogKeep: 8 + w.rng.IntN(40), Faults: w.opt.Faults,
-		StrayNs: 12 * second, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
+		StrayNs: w.strayAfter, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
 		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes, DirectFromBytes: directBytes,
 		FrameBytes: frameBytes, Logged: w.logged, Committed: n.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
@@ -425,6 +431,7 @@ func (n *node) step(ev *osd.Event) {
 	n.core.Walk()
 	n.traceStep(ev, e)
 	n.checkScrubs(ev)
+	w.ledger.noteScrubs(n)
 	n.write()
 	for i := range e.Sends {
 		s := &e.Sends[i]
@@ -593,6 +600,7 @@ func (n *node) crash() {
 		n.w.carry(int(n.id), -1, func() { n.w.mon.message(0, wire.Instance{}, ended) })
 	}
 	n.store = n.store.Crash(func(_ wire.PGID, k int) int { return n.w.rng.IntN(k + 1) })
+	n.w.ledger.check(n)
 }
 
 // encode makes the bytes of a message, for none may be shared by those who send and receive it.

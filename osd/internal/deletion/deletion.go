@@ -2,6 +2,8 @@
 package deletion
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
@@ -23,15 +25,18 @@ type Deps struct {
 	Disk    *sched.Lane
 	Objects Objects
 	Submit  func(t *pglog.Txn)
-	Allowed func() bool // asked before each batch
-	Emptied func()      // called before the transaction that removes the log and the named values
+	Allowed func() bool            // asked before each batch
+	Keeps   func(name string) bool // an object must stay for now
+	Emptied func()                 // called before the transaction that removes the log and the named values
 }
 
 // Deleter deletes one PG.
 type Deleter struct {
 	Deps
 	running bool
-	cursor  string // the objects up to here are deleted
+	cursor  string   // the objects up to here are deleted
+	kept    []string // except for these
+	atEnd   bool     // only those are left
 	done    bool
 }
 
@@ -39,7 +44,7 @@ type Deleter struct {
 func New(d Deps) *Deleter { return &Deleter{Deps: d} }
 
 // NewInterval forgets the progress. The PG may get new objects, and its jobs are cancelled.
-func (d *Deleter) NewInterval() { d.running, d.cursor, d.done = false, "", false }
+func (d *Deleter) NewInterval() { *d = Deleter{Deps: d.Deps} }
 
 // Done reports whether the last transaction has been submitted.
 func (d *Deleter) Done() bool { return d.done }
@@ -48,6 +53,12 @@ func (d *Deleter) Done() bool { return d.done }
 func (d *Deleter) Continue() {
 	if d.running || d.done || !d.Allowed() {
 		return
+	}
+	if d.atEnd {
+		if !slices.ContainsFunc(d.kept, func(name string) bool { return !d.Keeps(name) }) {
+			return
+		}
+		*d = Deleter{Deps: d.Deps}
 	}
 	d.running = true
 	var batch []wire.ObjVersion
@@ -60,9 +71,18 @@ func (d *Deleter) Continue() {
 		}
 	}, func() {
 		d.running = false
+		d.atEnd = len(batch) == 0 && len(d.kept) > 0
+		if d.atEnd {
+			return
+		}
 		t := &pglog.Txn{RemovePG: len(batch) == 0}
 		for _, o := range batch {
-			t.Objs, d.cursor = append(t.Objs, object.Change{Name: o.Name, Remove: true}), o.Name
+			d.cursor = o.Name
+			if d.Keeps(o.Name) {
+				d.kept = append(d.kept, o.Name)
+			} else {
+				t.Objs = append(t.Objs, object.Change{Name: o.Name, Remove: true})
+			}
 		}
 		if d.done = t.RemovePG; d.done {
 			d.Emptied()

@@ -65,4 +65,6 @@ const (
 	CompressAtALoss
 	AttemptsForgotten
 	PrimaryAlwaysWins
+	RepairByVersion
+	NoReadBack
 )

@@ -44,13 +44,12 @@ func (c *Collection) pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
 		return cp
 	}
 	cp.Version, cp.Size = st.Version, st.Size
+	var b block
 	for _, e := range want.Parts {
-		if e.Off > st.Size || e.Len > st.Size-e.Off || cp.DataLen()+e.Len > wire.MaxObjectBytes {
-			continue
-		}
-		b := make([]byte, e.Len)
-		if n, err := c.store.Read(c.pg, name, e.Off, b); err == nil && n == len(b) {
-			cp.Extents, cp.Data = append(cp.Extents, e), append(cp.Data, b...)
+		for off := e.Off; off < min(e.Off+e.Len, st.Size) && len(cp.Data) < wire.MaxObjectBytes; off += BlockBytes {
+			if n, err := c.store.Read(c.pg, name, off, b[:]); err == nil && n > 0 {
+				addData(&cp, off, b[:n])
+			}
 		}
 	}
 	size := uint64(0)
@@ -72,10 +71,16 @@ func (c *Collection) pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
 func HasPieces(cp *wire.ObjCopy) bool { return len(cp.Extents)+len(cp.Omap) > 0 }
 
 // Patch returns the change that writes pieces into the local object. It returns false if there
-// are none, they belong to another version, or they would build on damaged bytes.
+// are none that fit, or they would build on damaged bytes.
 func (c *Collection) Patch(cp *wire.ObjCopy) (Change, bool) {
 	st, ok := c.Stat(cp.Name)
-	if !ok || cp.Absent || !HasPieces(cp) || !c.rules.fitsVersion(st, cp) {
+	if !ok || cp.Absent {
+		return Change{}, false
+	}
+	if !c.rules.fitsVersion(st, cp) {
+		cp = c.matchingBlocks(st, cp)
+	}
+	if !HasPieces(cp) {
 		return Change{}, false
 	}
 	t := InstallPart(cp)

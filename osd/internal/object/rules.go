@@ -9,6 +9,8 @@ import (
 type rules struct {
 	// fitsVersion reports whether pieces belong to the version of the local object.
 	fitsVersion func(local Stat, pieces *wire.ObjCopy) bool
+	// fitsSum reports whether a block of another version is the one with a checksum (R11).
+	fitsSum func(b *block, sum uint32) bool
 	// outdated reports whether an object has been written since a copy of it was read.
 	outdated func(now Stat, exists bool, got *Loaded) bool
 	// noteBadKey makes a copy name a pair that cannot be read.
@@ -24,6 +26,7 @@ func newRules() *rules {
 			return exists == got.Absent || now.Version != got.Version
 		},
 		noteBadKey: func(cp *wire.ObjCopy, key string) { cp.BadKeys = append(cp.BadKeys, key) },
+		fitsSum:    (*block).identifiedBy,
 		blockRest:  (*View).bytes,
 	}
 }

@@ -11,6 +11,9 @@ func (c *Collection) SeedBugs(faults env.Fault) {
 	if faults.Has(env.HealStale) {
 		c.rules.fitsVersion = func(Stat, *wire.ObjCopy) bool { return true }
 	}
+	if faults.Has(env.RepairByVersion) {
+		c.rules.fitsSum = func(*block, uint32) bool { return false }
+	}
 	if faults.Has(env.StaleCopy) {
 		c.rules.outdated = func(Stat, bool, *Loaded) bool { return false }
 	}

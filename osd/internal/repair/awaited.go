@@ -1,12 +1,16 @@
 package repair
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/internal/base/lostdata"
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// The bad bytes of an unfound object are awaited while an OSD that did not answer may have them. Any
-// change of the object would give it a version that this OSD's copy cannot repair.
+// The bad bytes of an unfound object are awaited while an OSD that did not answer may have them. Writes
+// elsewhere in the object do no harm (R11). But that OSD could not repair a bad block that has been cut,
+// or copied into a layer or a clone.
 
 // someOSDIsDown looks at all OSDs, because no record says which of them have been members.
 func (r *Repairer) someOSDIsDown() bool {
@@ -38,14 +42,16 @@ func (r *Repairer) updateAwaited(name string, a *attempt) {
 // MayReturn reports whether bytes of an object are awaited.
 func (r *Repairer) MayReturn(name string) bool { return len(r.awaited[name]) > 0 }
 
-// WouldLose reports whether steps change an object without replacing or removing all its awaited bytes.
-func (r *Repairer) WouldLose(name string, steps []wire.ObjOp) bool {
-	left := r.awaited[name]
-	for i := 0; i < len(steps) && len(left) > 0; i++ {
-		left = left.After(&steps[i])
-	}
-	return len(steps) > 0 && len(left) > 0
+// CutsAwaited reports whether steps truncate an object within an awaited block.
+func (r *Repairer) CutsAwaited(name string, steps []wire.ObjOp) bool {
+	return slices.ContainsFunc(steps, func(step wire.ObjOp) bool {
+		return step.Kind == wire.ObjTruncate && step.Off%object.BlockBytes != 0 && len(r.awaited[name].Within(step.Off, 1)) > 0
+	})
 }
 
-// Changed is called when an object gets a new version.
-func (r *Repairer) Changed(name string) { delete(r.awaited, name) }
+// Changed stops awaiting the bytes that steps replace or remove.
+func (r *Repairer) Changed(name string, steps []wire.ObjOp) {
+	for i := 0; i < len(steps) && r.MayReturn(name); i++ {
+		r.awaited[name] = r.awaited[name].After(&steps[i])
+	}
+}

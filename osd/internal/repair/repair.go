@@ -3,9 +3,10 @@
 //	the primary's copy:  primary ── ObjFetch ──▶ any OSD ── ObjFetched ──▶ primary
 //	a member's copy:     member ── ObjBad ──▶ primary ── ObjMend ──▶ member
 //
-// Only a copy of the same version can repair an object, so operations on it wait while the primary
-// repairs it. If no OSD has a good copy of a committed version, the object is unfound: reads and
-// partial writes fail with EIO until a later attempt succeeds.
+// A block is repaired from any copy that has its checksum, and a key only from a copy of the same
+// version. Operations on an object wait while the primary repairs it. If no OSD has what a committed
+// version lacks, the object is unfound: reads and partial writes of that fail with EIO until a later
+// attempt succeeds.
 package repair
 
 import (
@@ -65,6 +66,8 @@ type Repairer struct {
 	repaired  uint64
 	awaited   map[string]lostdata.Ranges // by unfound object
 
+	list damageList
+
 	reported map[string]int64 // on a member: when it last sent ObjBad
 }
 
@@ -108,6 +111,7 @@ func (r *Repairer) NewInterval() {
 	clear(r.repairs)
 	clear(r.postponed)
 	clear(r.reported)
+	r.list.newInterval()
 }
 
 // Repair asks the next OSD for a good copy of the primary's object. It returns false if the object
@@ -183,6 +187,14 @@ func (r *Repairer) ask(name string, a *attempt) bool {
 	return true
 }
 
+// RepairAgain is Repair without the pause that follows a failure.
+func (r *Repairer) RepairAgain(name string) {
+	if r.Unfound(name) {
+		r.unfound[name] = r.env.Now - retryUnfoundNs
+	}
+	r.Repair(name)
+}
+
 // RepairFound is Repair for an object of which a member is known to have a good copy.
 func (r *Repairer) RepairFound(name string) {
 	delete(r.unfound, name)
@@ -255,6 +267,7 @@ func (r *Repairer) Broken() (int, []string) {
 
 // Tick asks another OSD where one does not answer, and tries unfound objects again.
 func (r *Repairer) Tick() {
+	r.tickList()
 	if len(r.repairs)+len(r.unfound)+len(r.postponed) == 0 {
 		return
 	}

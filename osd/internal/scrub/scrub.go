@@ -38,8 +38,9 @@ type Objects interface {
 
 // Repairer is what a scrub needs of package repair.
 type Repairer interface {
-	Repair(name string) bool
+	RepairAgain(name string)
 	RepairFound(name string)
+	Suspect(name string)
 	Repairing(name string) bool
 	Unfound(name string) bool
 	Replaced(name string)
@@ -86,11 +87,12 @@ type Scrubber struct {
 	record record
 
 	// On the primary.
-	run     *run // nil if no scrub is running
-	summary Summary
-	seq     uint64 // of the newest request
-	savedAt int64
-	shared  bool // the members of this interval were sent the record
+	run      *run // nil if no scrub is running
+	summary  Summary
+	seq      uint64 // of the newest request
+	savedAt  int64
+	shared   bool // the members of this interval were sent the record
+	readBack readBack
 
 	// On a member.
 	request     *wire.ScrubReq // the newest, while a range is being read
@@ -101,6 +103,9 @@ type Scrubber struct {
 type run struct {
 	sum    Summary
 	repair bool
+	whole  bool // it has begun at the first name
+	// onlyReadBack leaves the record alone, because the PG's shards are not scrubbed beside this run.
+	onlyReadBack bool
 
 	after, upto string // the chunk
 	end         bool   // it is the last one
@@ -130,6 +135,7 @@ func New(e *env.Env, d Deps) *Scrubber {
 
 // NewInterval ends a running scrub. Its jobs are cancelled.
 func (s *Scrubber) NewInterval() {
+	s.readBack = readBack{}
 	s.run, s.summary.Running, s.shared, s.request, s.readingPart = nil, false, false, nil, false
 }
 
@@ -146,7 +152,7 @@ func (s *Scrubber) Start(deep, repair bool) { s.startAfter("", deep, repair) }
 func (s *Scrubber) StartScheduled() { s.startAfter(s.record.cursor, true, false) }
 
 func (s *Scrubber) startAfter(cursor string, deep, repair bool) {
-	s.run = &run{repair: repair, after: cursor, sum: Summary{Deep: deep, Running: true, At: s.env.Now}}
+	s.run = &run{repair: repair, whole: cursor == "", after: cursor, sum: Summary{Deep: deep, Running: true, At: s.env.Now}}
 	s.summary, s.savedAt = s.run.sum, s.env.Now
 	if cursor == "" {
 		s.Repairer.ClearUndecided()
@@ -187,11 +193,14 @@ func (s *Scrubber) proceed() {
 	case slices.ContainsFunc(slices.Collect(maps.Keys(r.deferred)), s.Repairer.Repairing):
 	case r.end && !r.secondPass:
 		s.run, s.summary.Running, s.summary.At = nil, false, s.env.Now
-		if r.sum.Deep {
+		if r.sum.Deep && r.whole {
+			s.readBack.done = true
+		}
+		if r.sum.Deep && !r.onlyReadBack {
 			s.save(record{scrubbed: true, at: s.env.Unix})
 		}
 	default:
-		if r.sum.Deep && s.env.Now-s.savedAt >= saveEveryNs {
+		if r.sum.Deep && !r.onlyReadBack && s.env.Now-s.savedAt >= saveEveryNs {
 			s.saveCursor()
 		}
 		s.readChunk()

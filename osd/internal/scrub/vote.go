@@ -52,6 +52,9 @@ func (s *Scrubber) judge(name string) {
 		if first {
 			r.sum.Skipped++
 		}
+		if r.own[name].Bad { // an object that is always being written would never be repaired
+			s.Repairer.Suspect(name)
+		}
 		return
 	}
 	if first {
@@ -67,6 +70,8 @@ func (s *Scrubber) judge(name string) {
 	if !decided {
 		if first {
 			s.undecided(name, votes)
+		} else {
+			s.shareGoodPieces(name, votes[1:])
 		}
 		return
 	}
@@ -92,8 +97,23 @@ func (s *Scrubber) undecided(name string, votes []vote) {
 	s.run.sum.Unsure++
 	s.Repairer.MarkUndecided(name)
 	if !slices.ContainsFunc(votes, func(v vote) bool { return !v.damaged() }) {
-		s.Repairer.Repair(name)
+		s.Repairer.RepairAgain(name)
 		s.run.deferToSecondPass(name, true)
+	}
+}
+
+// shareGoodPieces gives members what the primary has collected of an object that nobody has whole.
+func (s *Scrubber) shareGoodPieces(name string, members []vote) {
+	r := s.run
+	for _, v := range members {
+		if v.obj.Lacks.None() {
+			continue
+		}
+		r.sending++
+		s.Repairer.SendCopy(sched.Scrub, v.id, name, v.obj.Lacks, func(error) { // it counts as unsure either way
+			r.sending--
+			s.proceed()
+		})
 	}
 }
 

@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"sort"
 	"time"
 
@@ -217,10 +216,7 @@ func (s *Store) freezeBufs(c *checkpoint, o *object) {
 				c.n++
 			}
 			b.frozen = true
-			r := ref{extents[e].phys + n, crc32.Checksum(b.b[:], castagnoli)}
-			if b.bad {
-				r.crc = ^r.crc // as bad on the disk as it is here
-			}
+			r := ref{extents[e].phys + n, b.sum()}
 			o.setRef(i, r)
 			s.frozen = append(s.frozen, &frozenBuf{o, i, b, r})
 			k++

@@ -1,6 +1,7 @@
 package maintain
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -138,7 +139,7 @@ func (r *Retirement) left(v view) (load Load) {
 
 // Finish moves the monitors, waits for the drain, stops the servers and removes them.
 func (r *Retirement) Finish(ctx context.Context) error {
-	for _, step := range []func(context.Context, view) (waitsFor string, err error){r.moveMonitors, r.empty, r.stop} {
+	for _, step := range []func(context.Context, view) (waitsFor string, err error){r.moveMonitors, r.empty, r.readBack, r.stop} {
 		err := r.cluster.await(ctx, func() (string, error) {
 			v, err := r.cluster.view(ctx, r.servers)
 			if err == nil {
@@ -232,6 +233,15 @@ func (r *Retirement) empty(ctx context.Context, v view) (string, error) {
 		return fmt.Sprintf("%s; some may wait for osd.%d, which is down", text, id), nil
 	}
 	return text, nil
+}
+
+// readBack waits until the new copies have been read.
+func (r *Retirement) readBack(ctx context.Context, v view) (waitsFor string, _ error) {
+	admin := r.cluster.admin(ctx)
+	for _, id := range v.osds() {
+		waitsFor = cmp.Or(waitsFor, admin.ReadBack(ctx, id))
+	}
+	return waitsFor, nil
 }
 
 func firstOSD(m *clustermap.OSDMap, ids []wire.OSDID, match func(clustermap.OSD) bool) (wire.OSDID, bool) {

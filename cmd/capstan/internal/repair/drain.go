@@ -62,3 +62,27 @@ func WaitDrained(ctx context.Context, e *connect.Env, id string, progress func(l
 		}
 	}
 }
+
+// WaitReadBack waits until the new copies of a drained OSD's PGs have been read. It calls progress when
+// the reason for waiting changes.
+func WaitReadBack(ctx context.Context, e *connect.Env, id string, progress func(waitsFor string)) error {
+	n, err := strconv.ParseInt(id, 10, 32)
+	if err != nil {
+		return fmt.Errorf("no OSD %q", id)
+	}
+	for said := ""; ; {
+		waitsFor := e.Admin(ctx, "").ReadBack(ctx, wire.OSDID(n))
+		if waitsFor == "" {
+			return nil
+		}
+		if waitsFor != said {
+			said = waitsFor
+			progress(waitsFor)
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%s; `capstan osd drain %s` waits again: %w", waitsFor, id, ctx.Err())
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package repair
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// ListKey names the PG's stored value that lists its unfound objects.
+const ListKey = "unfound"
+
+const (
+	listVersion = 1
+	// MaxListed limits the names in that value. After a restart, the next deep scrub finds the others.
+	MaxListed = 256
+)
+
+// damageList carries the names of unfound objects over restarts and to new primaries. Every member
+// stores it. It is only a hint: a new primary reads each object again.
+type damageList struct {
+	stored    []string // sorted
+	unchecked []string // objects that this primary has yet to read in this interval
+	reading   bool
+	shared    bool // the members of this interval were sent the list
+}
+
+func (l *damageList) newInterval() { *l = damageList{stored: l.stored, unchecked: l.stored} }
+
+func encodeList(names []string) []byte {
+	b := []byte{listVersion}
+	for _, name := range names {
+		b = append(binary.AppendUvarint(b, uint64(len(name))), name...)
+	}
+	return b
+}
+
+// decodeList returns nothing for an unknown encoding.
+func decodeList(b []byte) (names []string) {
+	if len(b) == 0 || b[0] != listVersion {
+		return nil
+	}
+	for b = b[1:]; len(b) > 0 && len(names) < MaxListed; {
+		n, k := binary.Uvarint(b)
+		if k <= 0 || n > uint64(len(b)-k) {
+			return nil
+		}
+		names = append(names, string(b[k:][:n]))
+		b = b[k:][n:]
+	}
+	return names
+}
+
+// Load takes the PG's stored values.
+func (r *Repairer) Load(kvs []wire.KV) {
+	for _, kv := range kvs {
+		if kv.Key == ListKey {
+			r.list.stored = decodeList(kv.Val)
+		}
+	}
+}
+
+// Inherit takes the list of the PG that this one was split from.
+func (r *Repairer) Inherit(parent *Repairer) { r.list.stored = parent.list.stored }
+
+// Forget is called when the PG is removed from the store.
+func (r *Repairer) Forget() { r.list = damageList{} }
+
+// OnList stores the primary's list on a member.
+func (r *Repairer) OnList(encoded string) {
+	if r.Set.Role == acting.Member {
+		r.storeList(decodeList([]byte(encoded)))
+	}
+}
+
+func (r *Repairer) storeList(names []string) {
+	if slices.Equal(names, r.list.stored) {
+		return
+	}
+	r.list.stored = names
+	r.list.shared = false
+	kv := wire.KV{Key: ListKey}
+	if len(names) > 0 {
+		kv.Val = encodeList(names)
+	}
+	r.Log.SubmitMeta(kv)
+}
+
+// Suspect has an object read again, and repaired if it is damaged.
+func (r *Repairer) Suspect(name string) {
+	if l := &r.list; !slices.Contains(l.unchecked, name) {
+		l.unchecked = append(slices.Clip(l.unchecked), name)
+	}
+}
+
+// Suspects returns, sorted, the objects of which this primary may lack a part.
+func (r *Repairer) Suspects() []string {
+	names := slices.Clone(r.list.unchecked)
+	names = slices.AppendSeq(names, maps.Keys(r.unfound))
+	names = slices.AppendSeq(names, maps.Keys(r.repairs))
+	names = slices.AppendSeq(names, maps.Keys(r.postponed))
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// tickList brings the list up to date on all members.
+func (r *Repairer) tickList() {
+	r.checkListed()
+	l := &r.list
+	if len(l.stored)+len(r.unfound) == 0 {
+		return
+	}
+	names := slices.DeleteFunc(r.Suspects(), func(name string) bool {
+		return !r.Unfound(name) && !slices.Contains(l.stored, name)
+	})
+	r.storeList(names[:min(len(names), MaxListed)])
+	if l.shared {
+		return
+	}
+	l.shared = true
+	for _, q := range r.Set.Members() {
+		r.env.Out.Send(q.ID, &wire.ScrubReq{PG: r.Set.PG, Interval: r.Set.Interval, Damaged: string(encodeList(l.stored))})
+	}
+}
+
+// checkListed reads the next listed object, and starts its repair if it is damaged here.
+func (r *Repairer) checkListed() {
+	l := &r.list
+	if l.reading || len(l.unchecked) == 0 {
+		return
+	}
+	l.reading = true
+	name := l.unchecked[0]
+	r.Objects.FindDamage(name, func(lacks wire.Pieces) {
+		l.reading = false
+		l.unchecked = l.unchecked[1:]
+		if _, exists := r.Objects.Stat(name); !exists { // removed, or taken by a split
+			r.Replaced(name)
+		} else if !lacks.None() {
+			r.Repair(name)
+		}
+	})
+}
