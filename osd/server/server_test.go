@@ -185,7 +185,7 @@ func TestDeadProcessIsReportedWithoutHeartbeats(t *testing.T) {
 }
 
 // The word of an earlier life that comes late, of a monitor that had kept it, does not keep the living
-// one out: it announces itself again.
+// one out: it is refused like the boot of a clone.
 func TestALateBootOfAnEarlierLife(t *testing.T) {
 	c := newCluster(t, 3)
 	_, maps := c.client(1)
@@ -199,11 +199,10 @@ func TestALateBootOfAnEarlierLife(t *testing.T) {
 	}
 	r, err := m.Call(t.Context(), &wire.OSDBoot{ID: 1, UUID: d.UUID(), Instance: ghost, Addr: "mem:nobody", Total: 1 << 30})
 	b, ok := r.(*wire.OSDBooted)
-	if err != nil || !ok || b.Errno != 0 {
+	if err != nil || !ok || b.Errno == 0 {
 		t.Fatal(r, err)
 	}
 	m.Close()
-	testkit.Await(t, "the ghost", func() bool { return maps.OSDMap().Epoch >= b.Epoch })
 	testkit.Await(t, "osd.1 as it lives", func() bool {
 		o := maps.OSDMap().OSDs[1]
 		return o.Up && o.Instance == d.Instance() && full(maps.OSDMap())

@@ -109,7 +109,8 @@ func (r *Repairer) Suspects() []string {
 func (r *Repairer) tickList() {
 	r.checkListed()
 	l := &r.list
-	if len(l.stored)+len(r.unfound) == 0 {
+	staysFull := l.shared && min(len(l.stored), len(r.unfound)) == MaxListed
+	if staysFull || len(l.stored)+len(r.unfound) == 0 {
 		return
 	}
 	names := slices.DeleteFunc(r.Suspects(), func(name string) bool {
