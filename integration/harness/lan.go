@@ -141,6 +141,12 @@ func (h *Node) Unplug() { h.lan.bridge.Must("ip link set " + h.port + " nomaster
 // Plug undoes Unplug. After SwitchOff, the caller starts the host's programs again.
 func (h *Node) Plug() { h.lan.bridge.Must("ip link set " + h.port + " master br0") }
 
+// CableCommands returns Unplug and Plug as shell commands, which any host can run.
+func (h *Node) CableCommands() (unplug, plug string) {
+	set := fmt.Sprintf("nsenter --target %d --net ip link set %s ", h.lan.bridge.holder, h.port)
+	return set + "nomaster", set + "master br0"
+}
+
 // SwitchOff unplugs the host and kills its processes, so its peers see silence and no reset.
 // Unlike in a power failure, what it wrote without fsync survives.
 func (h *Node) SwitchOff() {
