@@ -12,7 +12,7 @@ func (r *Rank) initSessions() {
 		r.eff.Sends = append(r.eff.Sends, Send{SessionKey(s.ID()), m.Tid, m.Body})
 	})
 	r.sessions = sessions.NewTable(out, sessions.Deps{Env: &r.env, Log: &r.log, Updates: r.updates, Store: r.store,
-		Trace: &r.trace, Host: sessionHost{r},
+		Trace: &r.trace, Host: sessionHost{r}, FormerLeaseEnd: r.cfg.QuietUntil,
 		Times: sessions.Times{Validity: r.cfg.ValidityNs, Revoke: r.cfg.RevokeNs, Grace: r.cfg.GraceNs}})
 }
 

@@ -25,4 +25,6 @@ const (
 	ClientLoans
 	// ClientChanges sends CapUpdate.Closed, and lets no user of a mount turn the audit on or off.
 	ClientChanges
+	// ClientLockTerm replaces ClientLockDelegation. The client also stops granting after LockTermNs.
+	ClientLockTerm
 )

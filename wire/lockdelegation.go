@@ -8,6 +8,9 @@ func init() {
 // MaxDelegatedLocks limits the ranges that a client holds on a file whose locks are delegated to it.
 const MaxDelegatedLocks = 64
 
+// LockTermNs is how long a delegation lasts, from when the client asked for the lock that brought it.
+const LockTermNs = 2e9
+
 // LocksRecall ends the delegation that came with the grant of Ticket. See Reply.LocksDelegated.
 type LocksRecall struct {
 	_msgpack struct{} `msgpack:",as_array"`

@@ -451,7 +451,7 @@ type Reply struct {
 
 	// MissedSnapshot answers ReqReclaim. It names the newest snapshot that lacks the reclaimed change.
 	MissedSnapshot string `wire:"optional,5"`
-	// LocksDelegated answers a setlk. The client may grant the file's locks until its LocksReturn.
+	// LocksDelegated answers a setlk. The client may grant the file's locks for one term.
 	LocksDelegated bool `wire:"optional,5"`
 	// ReplicaSeq answers OpReadReplica: the last withdrawal that the replica knows of.
 	ReplicaSeq uint64 `wire:"optional,5"`

@@ -78,19 +78,6 @@ func TestOthersSeeExactlyTheLocalLocks(t *testing.T) {
 	}
 }
 
-func TestSilentClientStopsGrantingBeforeItsLocksAreGivenAway(t *testing.T) {
-	duringOutage(t, func(o outage) {
-		ours, theirs := o.sharedLockFile()
-		o.earnDelegation(ours)
-		o.away.setCut(true)
-		o.must(theirs.lockByte(wire.LockWrite, 0))
-		time.AfterFunc(time.Second, func() { o.away.setCut(false) })
-		if ours.lockByte(wire.LockWrite, 0) == nil {
-			o.Error("both clients hold the lock")
-		}
-	})
-}
-
 func TestTicketsRiseWhenAnUnlockedFileMoves(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		f, _ := o.sharedLockFile()

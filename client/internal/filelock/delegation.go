@@ -12,11 +12,13 @@ import (
 
 // delegation lets the client grant those locks of a file that meet no conflict. They are recorded like
 // the rank's grants. So a delegation needs no recovery: it ends whenever the locks are declared.
-// The rank recalls each within seconds.
+// It also ends with its term, since a host that is cut off hears of no recall and no fence (K4).
 type delegation struct {
 	from *session.Session
 	// ticket is that of every lock under the delegation. Nobody sees it until that has ended.
 	ticket uint64
+	// until counts from the request, because the reply may have been delayed for any time.
+	until int64
 }
 
 // accept takes the delegation that came with a grant. in may be nil.
@@ -40,7 +42,7 @@ func (l *Locks) decidesLocally(in *inode.Inode, lk wire.FileLock) (d delegation,
 	d, held := l.delegations[in.Ino]
 	l.mu.Unlock()
 	switch {
-	case !held || d.from != in.At || !d.from.IsOpen() || !d.from.Usable():
+	case !held || d.from != in.At || !d.from.IsOpen() || !d.from.Usable() || l.Env.Now() >= d.until:
 		return d, false
 	case lk.Type > wire.LockWrite || lk.Start > lk.End || in.Locks.Len()+mostAdded > wire.MaxDelegatedLocks:
 		return d, false
@@ -99,7 +101,7 @@ func (l *Locks) noteParkedUnlocks(ino wire.Ino) {
 func (l *Locks) OnRecall(o *op.Op, s *session.Session, m *wire.LocksRecall) {
 	in := l.Inodes.Lock(o, m.Ino)
 	l.take(m.Ino)
-	l.sendReturn(delegation{s, m.Ticket}, m.Ino, in)
+	l.sendReturn(delegation{from: s, ticket: m.Ticket}, m.Ino, in)
 }
 
 // ReturnAll precedes a takeover, whose new process may be of an older version. It needs an exclusive

@@ -65,7 +65,7 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 			}
 		}
 		if cl.Reply.LocksDelegated {
-			l.accept(cl.Req.Ino, in, delegation{cl.Session, cl.Reply.Lock.Ticket})
+			l.accept(cl.Req.Ino, in, delegation{cl.Session, cl.Reply.Lock.Ticket, cl.Asked + wire.LockTermNs})
 		}
 		if lk = cl.Req.Lock; cl.Abandoned && cl.Reply.Errno == 0 && lk.Type != wire.LockUnlock {
 			lk.Type, lk.Wait = wire.LockUnlock, false

@@ -16,7 +16,7 @@ import (
 // Features are announced to every rank.
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
 	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
-	wire.ClientOwners | wire.ClientLockDelegation | wire.ClientLoans | wire.ClientChanges
+	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientChanges
 
 // State is how far a session has come on its link.
 type State uint8

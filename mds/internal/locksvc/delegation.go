@@ -16,12 +16,8 @@ import (
 // Meanwhile the table stays as it was, with at least one lock of that client. So the file stays cached,
 // and an export or an eviction treats the client like any holder. No request reads such a table.
 
-const (
-	// delegationNs is short, because others wait for a silent holder even if it has no lock.
-	delegationNs = 2e9
-	// dumpPauseNs keeps a file from being delegated again before Dump is called again.
-	dumpPauseNs = 100e6
-)
+// dumpPauseNs keeps a file from being delegated again before Dump is called again.
+const dumpPauseNs = 100e6
 
 type delegation struct {
 	in       *cache.Inode
@@ -48,7 +44,8 @@ func (x *Service) delegate(q *request.Request, ticket uint64) bool {
 	if !all.users.granted(q.Ino) || !x.mayDelegate(q) {
 		return false
 	}
-	d := &delegation{in: q.In, session: q.Session, ticket: ticket, until: x.Env.Now + delegationNs}
+	d := &delegation{in: q.In, session: q.Session, ticket: ticket, until: x.Env.Now + wire.LockTermNs}
+	x.Sessions.BeginLockTerm(q.Session)
 	c := x.client(q.Session)
 	c.delegations = append(c.delegations, d)
 	all.byFile[q.In] = d
@@ -61,7 +58,7 @@ func (x *Service) mayDelegate(q *request.Request) bool {
 	s, t := q.Session, table(q.In)
 	mayHold := x.Graph.Count(s.ID()) + (len(x.client(s).delegations)+1)*wire.MaxDelegatedLocks
 	switch {
-	case s.Features&wire.ClientLockDelegation == 0 || q.Reclaims() || x.Env.Now < x.delegations.pausedUntil:
+	case s.Features&wire.ClientLockTerm == 0 || q.Reclaims() || x.Env.Now < x.delegations.pausedUntil:
 		return false
 	case mayHold >= x.DelegateBelow || t.Len() > wire.MaxDelegatedLocks/2:
 		return false
@@ -124,7 +121,7 @@ func (x *Service) expireForDump(d *delegation) {
 // recallFromSuccessor asks the new process of a mount, which knows the locks but not the delegations.
 func (x *Service) recallFromSuccessor(s *sessions.Session) {
 	held := x.client(s).delegations
-	if len(held) > 0 && s.Features&wire.ClientLockDelegation == 0 {
+	if len(held) > 0 && s.Features&(wire.ClientLockTerm|wire.ClientLockDelegation) == 0 {
 		x.Sessions.Evict(s, "its new process is of an older version, which cannot return file locks")
 		return
 	}

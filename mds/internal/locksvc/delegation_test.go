@@ -10,7 +10,7 @@ func delegatingFixture() *fixture {
 	f := newFixture()
 	f.locks.Restore()
 	f.locks.DelegateBelow = 1000
-	f.a.Features = wire.ClientLockDelegation
+	f.a.Features = wire.ClientLockTerm
 	return f
 }
 
@@ -25,7 +25,7 @@ func (f *fixture) series() (rep *wire.Reply) {
 func TestOnlyASoleUserGetsADelegation(t *testing.T) {
 	for obstacle, arrange := range map[string]func(*fixture){
 		"none":            func(*fixture) {},
-		"an older client": func(f *fixture) { f.a.Features = 0 },
+		"an older client": func(f *fixture) { f.a.Features = wire.ClientLockDelegation },
 		"the limit":       func(f *fixture) { f.locks.DelegateBelow = wire.MaxDelegatedLocks },
 		"a recent user":   func(f *fixture) { f.setlk(f.b, wire.LockUnlock, false) },
 		"another holder": func(f *fixture) {
@@ -59,7 +59,7 @@ func TestOnlyTheHoldersReturnOfThisDelegationCounts(t *testing.T) {
 func TestUnusedDelegationIsRecalled(t *testing.T) {
 	f := delegatingFixture()
 	f.series()
-	f.Env.Now += delegationNs
+	f.Env.Now += wire.LockTermNs
 	f.locks.Tick()
 	if last := f.Sent[len(f.Sent)-1]; last.WireType() != wire.TLocksRecall {
 		t.Errorf("the last message is %+v", last)

@@ -54,6 +54,7 @@ func (r *Recovery) startReconnect() {
 	r.window = window{open: true, began: now, lastAnswer: now, opening: map[wire.Ino][]func(){}}
 	for _, s := range r.Sessions.All() {
 		r.clients[s], s.LastRenew, s.LastRequest = &client{}, now, now
+		r.Sessions.BeginLockTerm(s) // the previous holder may have delegated locks
 		if r.Env.Blocklisted(s.Instance) { // the previous holder died before the eviction was complete
 			r.evictSilent(s, sessions.ReasonFenced)
 		}
@@ -99,6 +100,7 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 		r.Sessions.Evict(s, sessions.ReasonFenced)
 		return
 	}
+	r.Sessions.EndLockTerm(s)
 	s.LastRenew, r.window.lastAnswer = r.Env.Now, r.Env.Now
 	s.Done.Acknowledge(m.Oldest)
 	s.Features |= m.Features

@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -73,6 +74,13 @@ func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 		t.shedAndResume(s)
 		return
 	}
+	s.lockTerm.fence = cmp.Or(s.lockTerm.fence, epoch)
+	s.lockTerm.fenced = true
+	t.releaseAfterTerm(s)
+}
+
+// release gives the write caps and file locks of a fenced session to others.
+func (t *Table) release(s *Session, epoch wire.Epoch) {
 	t.Absences.begin(s, epoch)
 	if s.Caps.Len() > env.TurnWork || s.mayCache() {
 		// The close is journaled later, because a successor must wait for this kernel too. It will

@@ -163,6 +163,9 @@ func (t *Table) Tick() {
 	t.SendDelayed(t.Env.Now)
 	t.SendSafe()
 	t.expire()
+	for _, s := range slices.Clone(t.order) {
+		t.releaseAfterTerm(s)
+	}
 	t.closeFenced()
 	t.Absences.expire()
 	t.endQuiet()

@@ -25,6 +25,7 @@ func (m OpenRequest) previous() uint64 {
 func (t *Table) fencePrevious(m OpenRequest) bool {
 	if old := t.Get(m.previous()); old != nil && !old.Closed() {
 		t.Evict(old, "its client has opened a new session")
+		t.EndLockTerm(old)
 		return false
 	}
 	a := t.Absences.Of(m.previous())

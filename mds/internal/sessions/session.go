@@ -77,6 +77,7 @@ type Session struct {
 	untracked   bool                // see Absences.untracked
 	older       olderReclaim
 	previous    wire.Instance // its client's evicted session, while that is being reclaimed
+	lockTerm    lockTerm
 	blocked     Blocked
 }
 

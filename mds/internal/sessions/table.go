@@ -65,6 +65,8 @@ type Deps struct {
 	Trace   *trace.Tracer
 	Host    Host
 
+	FormerLeaseEnd int64 // until then the rank's previous holder may answer clients (LS)
+
 	Requests interface{ Kill(*Session) }
 	// All methods of Caps but Resume queue jobs of the session.
 	Caps interface {
