@@ -54,7 +54,8 @@ func (r *Recovery) startReconnect() {
 	r.window = window{open: true, began: now, lastAnswer: now, opening: map[wire.Ino][]func(){}}
 	for _, s := range r.Sessions.All() {
 		r.clients[s], s.LastRenew, s.LastRequest = &client{}, now, now
-		r.Sessions.BeginLockTerm(s) // the previous holder may have delegated locks
+		// The previous holder may have delegated locks.
+		r.Sessions.BeginLockTerm(s)
 		if r.Env.Blocklisted(s.Instance) { // the previous holder died before the eviction was complete
 			r.evictSilent(s, sessions.ReasonFenced)
 		}
