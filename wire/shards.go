@@ -91,7 +91,21 @@ type ShardReply struct {
 	CRC      uint32
 	// Bad, with ShardCorrupt, lists the unreadable bytes of the range, by their offsets in the shard.
 	// The data has zeros in their place. If Bad is empty, none of the shard can be trusted.
-	Bad []Extent `wire:"optional,6"`
+	Bad *BadRanges `wire:"optional,6"`
+}
+
+// BadRanges is a list behind a pointer, so that ShardReply stays comparable.
+type BadRanges struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	List     []Extent
+}
+
+// All returns the list, which is empty for nil.
+func (b *BadRanges) All() []Extent {
+	if b == nil {
+		return nil
+	}
+	return b.List
 }
 
 // ShardQuery tells a primary of shards that the sender holds. The primary answers with a

@@ -50,7 +50,7 @@ func wholeShard() lostdata.Ranges { return lostdata.Between(0, wire.MaxObjectByt
 
 // badRanges returns the bytes of a shard that a failed read shows to be unusable.
 func badRanges(r *wire.ShardReply) lostdata.Ranges {
-	if bad := lostdata.Ranges(nil).Union(r.Bad); r.Status == wire.ShardCorrupt && len(bad) > 0 {
+	if bad := lostdata.Ranges(nil).Union(r.Bad.All()); r.Status == wire.ShardCorrupt && len(bad) > 0 {
 		return bad.Blocks()
 	}
 	return wholeShard()

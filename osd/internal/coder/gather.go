@@ -204,7 +204,7 @@ func (g *gather) takeReplies() {
 		bad := badRanges(k.reply)
 		g.failed[i] = true
 		g.c.noteDamage(g.name, g.m.Shards[i].ID, bad, whole)
-		if len(k.reply.Bad) > 0 && uint64(len(k.data)) == g.n {
+		if len(k.reply.Bad.All()) > 0 && uint64(len(k.data)) == g.n {
 			g.gaps[i] = bad.Within(g.off, g.n)
 		}
 	}

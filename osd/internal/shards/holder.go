@@ -131,7 +131,11 @@ func (h *Holder) admit(r request, l *load, bytes uint64) func(Bytes) {
 	return func(b Bytes) {
 		delete(h.requests, r)
 		l.requests, l.bytes = l.requests-1, l.bytes-bytes
-		if reply := (&wire.ShardReply{Seq: r.seq, Status: b.Status, CRC: b.CRC, Bad: b.bad}); len(b.Data) > 0 {
+		reply := &wire.ShardReply{Seq: r.seq, Status: b.Status, CRC: b.CRC}
+		if len(b.bad) > 0 {
+			reply.Bad = &wire.BadRanges{List: b.bad}
+		}
+		if len(b.Data) > 0 {
 			h.env.Out.SendSummed(r.from, reply, b.CRC, b.Data)
 		} else {
 			h.env.Out.Send(r.from, reply)
