@@ -48,7 +48,8 @@ func TestLostLockStopsItsProgramAcrossTakeovers(t *testing.T) {
 	s.takeOver(t)
 
 	c.Must("blocklist", "add", s.process(t).Client)
-	saysEventually(t, c, []string{"script.lock", "pod.lock"}, "lost", s.mnt)
+	saysEventually(t, c, []string{"script.lock"}, "lost", s.mnt)
+	saysEventually(t, c, []string{"pod.lock"}, "lost", s.mnt)
 	check := func() {
 		t.Helper()
 		for _, line := range []string{"true >guarded", "echo more >>guarded", "truncate -s 1 guarded", "rm guarded",
