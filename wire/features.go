@@ -25,6 +25,7 @@ const (
 	ClientLoans
 	// ClientChanges sends CapUpdate.Closed, and lets no user of a mount turn the audit on or off.
 	ClientChanges
-	// ClientLockTerm replaces ClientLockDelegation. The client also stops granting after LockTermNs.
+	// ClientLockTerm replaces ClientLockDelegation. The client also stops granting after LockTermNs, and
+	// reads Reply.SharedLocksOnly.
 	ClientLockTerm
 )

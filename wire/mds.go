@@ -457,6 +457,9 @@ type Reply struct {
 	ReplicaSeq uint64 `wire:"optional,5"`
 	// Fragments answers OpWatch: those at other ranks, each of which needs an OpWatch of its own.
 	Fragments []Lead `wire:"optional,5"`
+
+	// SharedLocksOnly limits LocksDelegated to shared locks. Other clients may get those too.
+	SharedLocksOnly bool `wire:"optional,6"`
 }
 
 // Attr is what stat shows.

@@ -66,6 +66,12 @@ func TestOthersSeeExactlyTheLocalLocks(t *testing.T) {
 				o.must(errors.Join(ours.lockByte(wire.LockWrite, 1), ours.flock(wire.LockRead, false)))
 				meanwhile(o)
 				o.must(ours.lockByte(wire.LockWrite, 2))
+				if name == "short outage" {
+					if err := theirs.lockByte(wire.LockWrite, 0); !errors.Is(err, syscall.EAGAIN) {
+						o.Errorf("a request beside the silent holder: %v", err)
+					}
+					time.Sleep(5 * time.Second)
+				}
 				o.must(theirs.lockByte(wire.LockWrite, 0))
 				for i, err := range []error{theirs.lockByte(wire.LockRead, 1), theirs.lockByte(wire.LockRead, 2),
 					theirs.flock(wire.LockWrite, false), ours.lockByte(wire.LockRead, 0)} {
@@ -76,6 +82,25 @@ func TestOthersSeeExactlyTheLocalLocks(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAReadersDelegationCoversOnlySharedLocks(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		ours, theirs := o.mustOpen(o.away, "f"), o.mustOpen(o.peer, "f")
+		for range 10 {
+			o.must(errors.Join(ours.flock(wire.LockRead, false), ours.flock(wire.LockUnlock, false)))
+		}
+		if o.away.Metrics().LocalLocks == 0 {
+			o.Fatal("every lock went to the rank")
+		}
+		o.away.setCut(true)
+		o.must(theirs.flock(wire.LockRead, false))
+		o.must(ours.flock(wire.LockRead, false))
+		o.away.setCut(false)
+		if err := ours.flock(wire.LockWrite, false); !errors.Is(err, syscall.EAGAIN) {
+			o.Errorf("an exclusive lock beside the peer's shared one: %v", err)
+		}
+	})
 }
 
 func TestTicketsRiseWhenAnUnlockedFileMoves(t *testing.T) {

@@ -31,13 +31,13 @@ func TestNoLockDelegationOutlivesAFence(t *testing.T) {
 				for _, step := range steps {
 					step(o)
 				}
-				o.must(theirs.lockByte(wire.LockWrite, 0))
+				o.must(theirs.flock(wire.LockWrite, true))
 				time.AfterFunc(time.Second, func() { o.away.setCut(false) })
-				if ours.lockByte(wire.LockWrite, 0) == nil {
+				if ours.flock(wire.LockWrite, false) == nil {
 					o.Error("both clients hold the lock")
 				}
 				time.Sleep(time.Minute)
-				o.must(errors.Join(theirs.lockByte(wire.LockUnlock, 0), theirs.close()))
+				o.must(errors.Join(theirs.flock(wire.LockUnlock, false), theirs.close()))
 			})
 		})
 	}

@@ -19,6 +19,8 @@ type delegation struct {
 	ticket uint64
 	// until counts from the request, because the reply may have been delayed for any time.
 	until int64
+	// sharedOnly: other clients may hold shared locks, so only the rank can grant an exclusive one.
+	sharedOnly bool
 }
 
 // accept takes the delegation that came with a grant. in may be nil.
@@ -43,6 +45,8 @@ func (l *Locks) decidesLocally(in *inode.Inode, lk wire.FileLock) (d delegation,
 	l.mu.Unlock()
 	switch {
 	case !held || d.from != in.At || !d.from.IsOpen() || !d.from.Usable() || l.Env.Now() >= d.until:
+		return d, false
+	case d.sharedOnly && lk.Type == wire.LockWrite:
 		return d, false
 	case lk.Type > wire.LockWrite || lk.Start > lk.End || in.Locks.Len()+mostAdded > wire.MaxDelegatedLocks:
 		return d, false

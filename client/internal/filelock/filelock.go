@@ -65,7 +65,8 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 			}
 		}
 		if cl.Reply.LocksDelegated {
-			l.accept(cl.Req.Ino, in, delegation{cl.Session, cl.Reply.Lock.Ticket, cl.Asked + wire.LockTermNs})
+			l.accept(cl.Req.Ino, in, delegation{from: cl.Session, ticket: cl.Reply.Lock.Ticket,
+				until: cl.Asked + wire.LockTermNs, sharedOnly: cl.Reply.SharedLocksOnly})
 		}
 		if lk = cl.Req.Lock; cl.Abandoned && cl.Reply.Errno == 0 && lk.Type != wire.LockUnlock {
 			lk.Type, lk.Wait = wire.LockUnlock, false

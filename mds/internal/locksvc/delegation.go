@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -13,8 +16,11 @@ import (
 )
 
 // A client that alone keeps locking a file gets a delegation, and then grants the file's locks itself.
-// Meanwhile the table stays as it was, with at least one lock of that client. So the file stays cached,
-// and an export or an eviction treats the client like any holder. No request reads such a table.
+// Meanwhile its part of the table stays as it was, with at least one lock. So the file stays cached, and
+// an export or an eviction treats the client like any holder. To others, the delegation is a shared or
+// exclusive lock on the whole file, and no request that conflicts with it reads the table.
+
+const waitReturn = "the file's locks are recalled from the mount that grants them"
 
 // dumpPauseNs keeps a file from being delegated again before Dump is called again.
 const dumpPauseNs = 100e6
@@ -22,11 +28,18 @@ const dumpPauseNs = 100e6
 type delegation struct {
 	in       *cache.Inode
 	session  *sessions.Session
+	mode     wire.LockType // the strongest lock that the client may grant
 	ticket   uint64
 	until    int64
 	recalled bool
 	wantedAt int64 // by another client; 0: not yet
+	answerBy int64 // non-blocking requests wait until then; 0: there has been none
 	returned waits.List
+}
+
+// asLock returns the lock that d stands for, in one of the two name spaces.
+func (d *delegation) asLock(flock bool) wire.FileLock {
+	return wire.FileLock{Type: d.mode, Flock: flock, End: filelock.EOF}
 }
 
 // delegations are those of one rank.
@@ -38,20 +51,34 @@ type delegations struct {
 	pausedUntil int64
 }
 
-// delegate follows a grant, and reports whether its client now has the file's delegation.
-func (x *Service) delegate(q *request.Request, ticket uint64) bool {
+// delegate follows a grant, and may add the file's delegation to its reply.
+func (x *Service) delegate(q *request.Request, rep *wire.Reply) {
 	all := &x.delegations
-	if !all.users.granted(q.Ino) || !x.mayDelegate(q) {
-		return false
+	mode, earned := all.users.granted(q.Ino, q.Lock.Type)
+	if !earned || !x.mayDelegate(q) {
+		return
 	}
-	d := &delegation{in: q.In, session: q.Session, ticket: ticket, until: x.Env.Now + wire.LockTermNs}
+	if hasWriteLock(table(q.In)) {
+		mode = wire.LockWrite
+	}
+	d := &delegation{in: q.In, session: q.Session, mode: mode, ticket: rep.Lock.Ticket, until: x.Env.Now + wire.LockTermNs}
+	rep.LocksDelegated = true
+	rep.SharedLocksOnly = mode == wire.LockRead
+	for _, flock := range []bool{false, true} { // the rank will not see the single locks (K3)
+		q.Stamp = max(q.Stamp, x.Sessions.Absences.NoteLock(q.In, d.asLock(flock)))
+	}
 	x.Sessions.BeginLockTerm(q.Session)
 	c := x.client(q.Session)
 	c.delegations = append(c.delegations, d)
 	all.byFile[q.In] = d
 	all.expiring = append(all.expiring, d)
 	x.Env.Timers.Advance(&all.due, d.until)
-	return true
+}
+
+func hasWriteLock(t *filelock.Table) bool {
+	return slices.ContainsFunc(slices.Concat(t.Held(false), t.Held(true)), func(h filelock.Held) bool {
+		return h.Type == wire.LockWrite
+	})
 }
 
 func (x *Service) mayDelegate(q *request.Request) bool {
@@ -62,27 +89,68 @@ func (x *Service) mayDelegate(q *request.Request) bool {
 		return false
 	case mayHold >= x.DelegateBelow || t.Len() > wire.MaxDelegatedLocks/2:
 		return false
-	case x.Sessions.Absences.WatchesLocks(q.In): // each lock must be compared with an absent client's
+	case x.mayCostClaims(q.In):
 		return false
 	}
 	return len(t.Waiting(false))+len(t.Waiting(true)) == 0 && len(t.Clients()) == 1
 }
 
-// awaitReturn parks q while the locks of its file are delegated, and reports whether it did.
-func (x *Service) awaitReturn(q *request.Request) bool {
-	x.delegations.users.asked(q.Ino, q.Session.ID(), x.Env.Now)
-	d := x.delegations.byFile[q.In]
-	if d == nil {
+// mayCostClaims reports whether a lock on the whole file could end a claim of a client that is still
+// expected back.
+func (x *Service) mayCostClaims(in *cache.Inode) bool {
+	absences := &x.Sessions.Absences
+	if !absences.WatchesLocks(in) {
 		return false
 	}
+	x.Env.Work(absences.Len() / locksPerUnit)
+	return slices.ContainsFunc(absences.Standing(), func(a *record.Absence) bool {
+		_, listed := slices.BinarySearch(a.Locked, in.Ino())
+		return (listed || a.Unknown) && x.Env.Wall.Sec < a.Awaited && !in.Rec.ChangedSince(a.Fence)
+	})
+}
+
+// delegationAgainst returns the delegation that keeps a lock request from the table, or nil.
+func (x *Service) delegationAgainst(q *request.Request) *delegation {
+	d := x.delegations.byFile[q.In]
+	switch {
+	case d == nil || d.session == q.Session:
+		return d
+	case q.Lock.Type == wire.LockUnlock, q.Lock.Type == wire.LockRead && d.mode == wire.LockRead:
+		return nil
+	}
+	return d
+}
+
+// awaitReturn parks q while a delegation is against it. A request that must not block waits no longer
+// than for a probe, and then gets EAGAIN.
+func (x *Service) awaitReturn(q *request.Request) errno.Code {
+	x.delegations.users.asked(q.Ino, q.Session.ID(), x.Env.Now)
+	d := x.delegationAgainst(q)
+	if d == nil {
+		return errno.OK
+	}
 	x.recall(d)
-	if d.session != q.Session {
-		d.wantedAt = cmp.Or(d.wantedAt, x.Env.Now, 1)
-		x.Sessions.CheckAt(x.Env.Now + x.Sessions.Times.Revoke) // the holder may be stale
+	if d.session == q.Session {
+		d.returned.Wait(q.Waker())
+		return q.Park(waitReturn)
+	}
+	d.wantedAt = cmp.Or(d.wantedAt, x.Env.Now, 1)
+	x.Sessions.CheckAt(x.Env.Now + x.Sessions.Times.Revoke) // the holder may be stale
+	if q.Op == wire.OpSetlk && q.Lock.Flock {
+		// As at any conflict, the owner's old flock goes first. Only the split of a range could fail.
+		granted, _ := table(q.In).Unlock(q.Lock, q.Session.ID())
+		x.changed(q.In, granted, 0)
+	}
+	if q.Op == wire.OpSetlk && q.Lock.Wait {
+		d.returned.Wait(q.Waker())
+		return q.Park(waitReturn)
+	}
+	d.answerBy = cmp.Or(d.answerBy, x.Env.Now+probeLimitNs)
+	if x.Env.Now >= d.answerBy {
+		return errno.EAGAIN
 	}
 	d.returned.Wait(q.Waker())
-	q.Park("the file's locks are recalled from the mount that grants them")
-	return true
+	return q.ParkUntil(d.answerBy, waitReturn)
 }
 
 func (x *Service) recall(d *delegation) {
@@ -150,17 +218,19 @@ func (x *Service) OnReturn(s *sessions.Session, m *wire.LocksReturn) {
 			x.Env.Errorf("session %v, %v: %v", s.Instance, m.Ino, err)
 		}
 	}
-	x.endDelegation(d.in)
+	x.endDelegation(d)
 	x.changed(d.in, nil, 0)
 }
 
-// endDelegation forgets the delegation of a file, if it has one.
-func (x *Service) endDelegation(in *cache.Inode) {
-	d := x.delegations.byFile[in]
-	if d == nil {
-		return
+// endDroppedDelegation ends the delegation of a file whose table has lost the holder's locks.
+func (x *Service) endDroppedDelegation(in *cache.Inode) {
+	if d := x.delegations.byFile[in]; d != nil && !table(in).Holds(d.session.ID()) {
+		x.endDelegation(d)
 	}
-	delete(x.delegations.byFile, in)
+}
+
+func (x *Service) endDelegation(d *delegation) {
+	delete(x.delegations.byFile, d.in)
 	if c := x.clients[d.session]; c != nil {
 		c.delegations = slices.DeleteFunc(c.delegations, func(other *delegation) bool { return other == d })
 	}

@@ -29,7 +29,7 @@ type FileLockInfo struct {
 	Told    bool   `json:"told,omitempty"` // its client knows its place: the next rank will too
 }
 
-// KindDelegation is the only entry of a file whose locks a mount grants itself.
+// KindDelegation is the only entry of a mount that grants a file's locks itself.
 const KindDelegation = "delegation"
 
 // Dump lists the grants and queues of a file. If they are delegated, the next tick recalls them.
@@ -37,14 +37,17 @@ func (x *Service) Dump(in *cache.Inode) (list []FileLockInfo) {
 	if table(in) == nil {
 		return nil
 	}
-	if d := x.delegations.byFile[in]; d != nil {
+	d := x.delegations.byFile[in]
+	if d != nil {
 		x.expireForDump(d)
-		whole := filelock.Held{Owner: filelock.Owner{Client: d.session.ID()}, Type: wire.LockWrite, End: filelock.EOF}
-		return []FileLockInfo{x.info(KindDelegation, whole)}
+		whole := filelock.Held{Owner: filelock.Owner{Client: d.session.ID()}, Type: d.mode, End: filelock.EOF}
+		list = append(list, x.info(KindDelegation, whole))
 	}
 	for _, kind := range []string{"fcntl", "flock"} {
 		for _, h := range table(in).Held(kind == "flock") {
-			list = append(list, x.info(kind, h))
+			if d == nil || h.Owner.Client != d.session.ID() {
+				list = append(list, x.info(kind, h))
+			}
 		}
 		for _, place := range table(in).Waiting(kind == "flock") {
 			f := x.info(kind, place.Held)
@@ -69,7 +72,7 @@ func (x *Service) info(kind string, h filelock.Held) FileLockInfo {
 
 // Blockers names the holders that a queued request waits for, or else the head of its queue.
 func (x *Service) Blockers(q *request.Request) (list []waits.Blocker) {
-	if d := x.delegations.byFile[q.In]; d != nil && (q.Op == wire.OpSetlk || q.Op == wire.OpGetlk) {
+	if d := x.delegationAgainst(q); d != nil && (q.Op == wire.OpSetlk || q.Op == wire.OpGetlk) {
 		s := d.session
 		return []waits.Blocker{{Kind: "file-lock", Client: s.Name(), Host: s.Mount(), Ino: q.Ino.String(),
 			Text: s.Mount() + ", which has been granting the file's locks and must return them"}}

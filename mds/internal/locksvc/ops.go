@@ -17,7 +17,7 @@ func (x *Service) plan(q *request.Request, lock func(*locker.Lock)) (e errno.Cod
 	if q.In, e = q.Inode(q.Ino); e != errno.OK {
 		return e
 	}
-	if x.AwaitImports(q) || x.awaitReturn(q) {
+	if x.AwaitImports(q) {
 		return errno.Parked
 	}
 	lock(&q.In.Lock[cache.LockFlock])
@@ -36,6 +36,9 @@ func (x setlk) Plan(q *request.Request) errno.Code {
 
 func (x setlk) Apply(q *request.Request) errno.Code {
 	defer x.countWork()
+	if e := x.awaitReturn(q); e != errno.OK {
+		return e
+	}
 	t, client := x.ensureTable(q.In), q.Session.ID()
 	if q.Lock.Type == wire.LockUnlock {
 		granted, full := t.Unlock(q.Lock, client)
@@ -61,7 +64,7 @@ func (x setlk) Apply(q *request.Request) errno.Code {
 		rep.Lock.Ticket = ticket
 		q.DependOn(&q.In.Stamp)
 		x.noteLock(q)
-		rep.LocksDelegated = x.delegate(q, ticket)
+		x.delegate(q, rep)
 		return q.Reply(rep)
 	case filelock.Conflict:
 		t.Holders(q.Lock, client, x.noteRefusal)
@@ -105,8 +108,13 @@ type getlk struct{ *Service }
 func (x getlk) Plan(q *request.Request) errno.Code { return x.plan(q, q.Locks.Rd) }
 
 func (x getlk) Apply(q *request.Request) errno.Code {
+	if x.awaitReturn(q) == errno.Parked {
+		return errno.Parked
+	}
 	rep := &wire.Reply{Tid: q.Tid}
-	if t := table(q.In); t != nil {
+	if d := x.delegationAgainst(q); d != nil {
+		rep.Lock = d.asLock(q.Lock.Flock)
+	} else if t := table(q.In); t != nil {
 		if x.probeHolders(q) {
 			return errno.Parked
 		}

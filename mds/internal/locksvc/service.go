@@ -142,6 +142,7 @@ func (x *Service) countWork() { x.Env.Work(1 + x.Graph.TakeWork()/locksPerUnit) 
 // changed follows every change of a table. It answers the waiters that got their locks, once the
 // journal is durable up to after, and drops the table if it is empty.
 func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after journal.Pos) {
+	x.endDroppedDelegation(in)
 	x.watchYields(in)
 	for i := range granted {
 		if w := x.dequeue(granted[i].Req); w != nil {
@@ -157,7 +158,6 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 		x.files[last].File().LockIndex, x.files[f.LockIndex] = f.LockIndex, x.files[last]
 		f.Locks, x.files = nil, slices.Delete(x.files, last, last+1)
 		delete(x.frozen, in)
-		x.endDelegation(in)
 		x.Cache.Touch(in)
 		x.Released(in)
 	}

@@ -18,6 +18,7 @@ type soleUsers map[wire.Ino]series
 type series struct {
 	client      uint64
 	grants      int
+	mode        wire.LockType // the strongest among those grants
 	last        int64
 	sharedUntil int64
 }
@@ -38,10 +39,14 @@ func (u soleUsers) asked(ino wire.Ino, client uint64, now int64) {
 	u[ino] = s
 }
 
-// granted notes that the last request got its lock, and reports whether that completes a series.
-func (u soleUsers) granted(ino wire.Ino) bool {
+// granted notes that the last request got its lock, and reports whether that completes a series. mode
+// is the strongest lock of the series.
+func (u soleUsers) granted(ino wire.Ino, lock wire.LockType) (mode wire.LockType, complete bool) {
 	s := u[ino]
+	if s.grants == 0 || lock == wire.LockWrite {
+		s.mode = lock
+	}
 	s.grants = (s.grants + 1) % seriesGrants
 	u[ino] = s
-	return s.grants == 0
+	return s.mode, s.grants == 0
 }
