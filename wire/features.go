@@ -28,4 +28,6 @@ const (
 	// ClientLockTerm replaces ClientLockDelegation. The client also stops granting after LockTermNs, and
 	// reads Reply.SharedLocksOnly.
 	ClientLockTerm
+	// ClientLoanZones replaces ClientLoans. The client also obeys LoanOffer.Zoned.
+	ClientLoanZones
 )

@@ -29,13 +29,29 @@ type LoanOffer struct {
 	Seq      uint64
 	Replica  Rank // whom to ask
 	MaxCaps  uint32
+
+	// Zoned limits the loan to the zones that notices will name.
+	Zoned bool `wire:"optional,6"`
 }
+
+// A Zone is a part of the tree, named by the inode number of a directory.
+type Zone uint64
+
+// MaxZones limits those of one loan.
+const MaxZones = 1024
+
+// ZoneOf returns the zone of a published inode. Its cap has no id before it is borrowed, so the zone
+// travels in that field, which replicas of every version pass on.
+func ZoneOf(published *Cap) Zone { return Zone(published.ID) }
 
 // LoanNotice outdates the replies of replicas that have not reached Seq.
 type LoanNotice struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Seq      uint64
 	Recall   bool // the client is to return the loan
+
+	// Zone is added to the loan, unless it is 0.
+	Zone Zone `wire:"optional,6"`
 }
 
 // MaxReturned limits the inodes of one LoanReturn.

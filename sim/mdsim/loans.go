@@ -1,34 +1,31 @@
 package mdsim
 
 import (
-	"slices"
-
+	"github.com/capstan-fs/capstan/internal/base/loan"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// loan is a rank's offer to use a read replica, by the rules of client/internal/borrow.
-type loan struct {
-	wire.LoanOffer
-	link      *link
-	confirmed bool
-	borrowed  []wire.Ino
-	ended     []wire.Ino
+// offer is a rank's loan, with the rules that mounts run.
+type offer struct {
+	*loan.Loan
+	replica wire.Rank
+	link    *link
 }
 
 func (c *client) features() wire.ClientFeatures {
 	if c.w.opt.Loans {
-		return features | wire.ClientLoans
+		return features | wire.ClientLoanZones
 	}
 	return features
 }
 
 func (s *session) hasLoan() bool { return s.loan != nil && s.loan.link == s.link }
 
-func (s *session) lent(capID uint64) bool { return s.hasLoan() && capID == s.loan.CapID }
+func (s *session) lent(capID uint64) bool { return s.hasLoan() && s.loan.Lent(capID) }
 
 func (s *session) capEnded(ino wire.Ino) {
 	if s.hasLoan() {
-		s.loan.ended = append(s.loan.ended, ino)
+		s.loan.CapEnded(ino)
 	}
 }
 
@@ -47,7 +44,7 @@ func (s *session) withholds(m wire.Message) bool {
 }
 
 func (s *session) onOffer(m *wire.LoanOffer) {
-	l := &loan{LoanOffer: *m, link: s.link}
+	l := &offer{Loan: loan.New(m), replica: m.Replica, link: s.link}
 	s.c.trim(s, 0) // like a new mount, it has everything still to read
 	s.loan = l
 	s.c.sessionWith(m.Replica)
@@ -64,21 +61,29 @@ func (s *session) onLoanNotice(m *wire.LoanNotice) {
 	if !s.hasLoan() {
 		return
 	}
-	s.loan.Seq = m.Seq
+	s.loan.Notice(m)
 	if m.Recall {
 		s.returnLoan()
 	}
 }
 
 func (s *session) returnLoan() {
-	m := &wire.LoanReturn{Last: true}
-	for _, in := range s.c.all {
-		if in.at == s && slices.Contains(s.loan.borrowed, in.ino) && (s.lent(in.cap.id) || in.cap.job) {
-			m.Inos = append(m.Inos, in.ino)
-		}
-	}
+	list := s.loan.Return(s.holding)
 	s.loan = nil
-	s.send(0, m)
+	for _, m := range list {
+		s.send(0, m)
+	}
+}
+
+func (s *session) holding(ino wire.Ino) loan.Holding {
+	has := loan.Holding{InUse: s.c.asking(ino)}
+	if in := s.c.nodes[ino]; in != nil {
+		has.Cap = in.cap.id != 0
+		has.Borrowed = in.at == s && s.lent(in.cap.id)
+		has.Revoking = in.at == s && in.cap.job
+		has.InUse = has.InUse || in.opens+in.unanswered > 0
+	}
+	return has
 }
 
 // askReplica reports whether it has sent a call for the rank of s to a replica instead.
@@ -87,11 +92,14 @@ func (s *session) askReplica(cl *call) bool {
 	if !s.hasLoan() || r.Op != wire.OpReaddir && (r.Op != wire.OpLookup || !wire.ValidName(r.Name)) {
 		return false
 	}
-	dir, replica := c.nodes[cl.ino], c.sessionWith(l.Replica)
-	if !l.confirmed {
+	dir, replica := c.nodes[cl.ino], c.sessionWith(l.replica)
+	seq, mayAsk := l.MayAsk()
+	if !mayAsk {
 		done := cl.done
 		cl.done = func(m *wire.Reply) {
-			l.confirmed = l.confirmed || m != nil && cl.s == s
+			if m != nil && cl.s == s {
+				l.Confirm()
+			}
 			done(m)
 		}
 		return false
@@ -99,7 +107,7 @@ func (s *session) askReplica(cl *call) bool {
 	if dir == nil || dir.held() == 0 || len(dir.dir.parts) > 0 || replica.state != sessOpen {
 		return false
 	}
-	read := &wire.Request{Op: wire.OpReadReplica, Name: r.Name, Cookie: r.Cookie, Replica: &wire.ReplicaRead{Auth: s.num, Seq: l.Seq}}
+	read := &wire.Request{Op: wire.OpReadReplica, Name: r.Name, Cookie: r.Cookie, Replica: &wire.ReplicaRead{Auth: s.num, Seq: seq}}
 	if r.Op == wire.OpLookup {
 		read.Replica.Bits = uint8(c.w.rng.IntN(3))
 	}
@@ -118,7 +126,7 @@ func (s *session) takeFromReplica(cl *call, m *wire.Reply) bool {
 	switch {
 	case m == nil || m.Errno != 0 || !s.hasLoan() || !s.usable():
 		return false
-	case m.ReplicaSeq < s.loan.Seq || m.ReplicaSeq>>32 != s.loan.Seq>>32:
+	case !s.loan.Current(m) || s.loan.Foreign(m):
 		return false
 	case dir.held() != cl.under || dir.at != s || dir.cap.job:
 		return false
@@ -143,14 +151,12 @@ func (s *session) takeFromReplica(cl *call, m *wire.Reply) bool {
 
 // borrow returns st with the loan's cap id, or nil if its inode is to be left alone.
 func (s *session) borrow(st *wire.InodeStat) *wire.InodeStat {
-	if st == nil || slices.Contains(s.loan.ended, st.Ino) || s.c.asking(st.Ino) {
+	if st == nil {
 		return nil
 	}
-	if in := s.c.nodes[st.Ino]; in != nil && (in.cap.id != 0 || in.opens+in.unanswered > 0) {
-		return nil
+	st = s.loan.Borrow(st, s.holding(st.Ino))
+	if st != nil {
+		s.c.w.res.Borrowed++
 	}
-	st.Cap.ID = s.loan.CapID
-	s.loan.borrowed = append(s.loan.borrowed, st.Ino)
-	s.c.w.res.Borrowed++
 	return st
 }

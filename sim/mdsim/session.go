@@ -90,7 +90,7 @@ const (
 // times of validity.
 type session struct {
 	inos inoRange
-	loan *loan
+	loan *offer
 
 	c     *client
 	num   wire.Rank

@@ -95,6 +95,30 @@ func TestAReplyThatMayBeOutdatedIsDropped(t *testing.T) {
 	}
 }
 
+func TestOnlyTheZonesOfALoanAreBorrowed(t *testing.T) {
+	const zone = 77
+	run(t, func(s scene) {
+		s.notice(wire.LoanNotice{Seq: seq, Recall: true})
+		ct.One[*wire.LoanReturn](s.World)
+		s.Alone(func(*op.Op) {
+			s.loans.OnOffer(s.Root.At, &wire.LoanOffer{CapID: capID + 1, Seq: seq, Replica: 1, MaxCaps: 2, Zoned: true})
+		})
+		s.asksAuthority(s.lookup())
+		reply := found(file)
+		reply.Entries[0].Stat.Cap.ID = zone
+
+		lookup := s.lookup()
+		s.Reply(s.Asked(wire.OpReadReplica), reply)
+		s.asksAuthority(lookup)
+
+		s.notice(wire.LoanNotice{Seq: seq, Zone: zone})
+		lookup = s.lookup()
+		s.Reply(s.Asked(wire.OpReadReplica), reply)
+		lookup.Ends(nil)
+		ct.Equal(s, "borrowed", s.Inodes.Get(file).Borrowed(), true)
+	})
+}
+
 func TestASilentReplicaDelaysOneLookup(t *testing.T) {
 	run(t, func(s scene) {
 		lookup := s.lookup()

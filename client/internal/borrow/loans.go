@@ -1,6 +1,6 @@
 // Package borrow sends lookups and listings to a read replica while their own rank is busy. That rank
-// lends the client read caps on all that it has published. The client names those that it has taken
-// only when it returns the loan. docs/internals/ranks.md has the rules RR1 to RR4.
+// lends the client read caps on what it has published. The client names those that it has taken
+// only when it returns the loan. internal/base/loan has the rules.
 package borrow
 
 import (
@@ -9,14 +9,16 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/internal/base/loan"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 const (
-	// term is how long a loan is kept. Meanwhile each change of a published inode waits for this client.
+	// term is how long a loan is kept. Meanwhile each change of a published inode in its zones waits for this client.
 	term = int64(10 * time.Second)
 	// maxRefused is the number of unpublished directories after which a loan is no longer used.
 	maxRefused = 64
@@ -26,45 +28,47 @@ const (
 type Loans struct {
 	Caps *capability.Manager
 
-	loans        []*loan // only an exclusive operation changes the list
+	loans        []*offer // only an exclusive operation changes the list
 	shunnedUntil [wire.MaxRanks]atomic.Int64
 }
 
-// A loan is one rank's offer.
-type loan struct {
-	wire.LoanOffer // only an exclusive operation raises Seq
-	auth, replica  *session.Session
-	until          int64
-	// confirmed: the rank has answered a later request, so all messages about older caps have arrived (RR4).
-	confirmed atomic.Bool
+// An offer is one rank's loan.
+type offer struct {
+	*loan.Loan
+	capID         uint64
+	auth, replica *session.Session
+	until         int64
 
-	mu       lock.Leaf
-	borrowed []wire.Ino
-	refused  []wire.Ino // directories
+	mu      lock.Leaf
+	refused []wire.Ino // directories
 }
 
-func (l *loan) lasts() bool { return l.auth.Lent(l.CapID) && l.auth.IsOpen() }
+func (l *offer) lasts() bool { return l.auth.Lent(l.capID) && l.auth.IsOpen() }
 
-func (l *loan) spent() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.borrowed) >= int(l.MaxCaps)
+// holding describes in, which may be nil.
+func (l *offer) holding(in *inode.Inode) loan.Holding {
+	if in == nil {
+		return loan.Holding{}
+	}
+	here := in.At == l.auth
+	return loan.Holding{Cap: in.Cap.ID() != 0, Borrowed: here && in.Borrowed(), Revoking: here && in.Cap.Revoking(),
+		InUse: in.Referenced()}
 }
 
-func (l *loan) covers(dir wire.Ino) bool {
+func (l *offer) covers(dir wire.Ino) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.refused) < maxRefused && !slices.Contains(l.refused, dir)
 }
 
-func (l *loan) note(list *[]wire.Ino, ino wire.Ino) {
+func (l *offer) noteRefused(dir wire.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	*list = append(*list, ino)
+	l.refused = append(l.refused, dir)
 }
 
 // from returns the loan of a rank, or nil.
-func (b *Loans) from(auth *session.Session) *loan {
+func (b *Loans) from(auth *session.Session) *offer {
 	for _, l := range b.loans {
 		if l.auth == auth && l.lasts() {
 			return l
@@ -79,17 +83,18 @@ func (b *Loans) OnOffer(s *session.Session, m *wire.LoanOffer) {
 		s.Send(&wire.LoanReturn{Last: true})
 		return
 	}
-	s.BeginLoan(m.CapID)
-	b.loans = append(b.loans, &loan{LoanOffer: *m, auth: s, replica: b.Caps.Sessions.With(m.Replica), until: b.Caps.Env.Now() + term})
+	l := &offer{Loan: loan.New(m), capID: m.CapID, auth: s, replica: b.Caps.Sessions.With(m.Replica), until: b.Caps.Env.Now() + term}
+	s.BeginLoan(l.Loan)
+	b.loans = append(b.loans, l)
 }
 
-// OnNotice precedes the revoke of a withdrawn inode, or recalls a loan.
+// OnNotice precedes the revoke of a withdrawn inode, adds a zone, or recalls a loan.
 func (b *Loans) OnNotice(s *session.Session, m *wire.LoanNotice) {
 	l := b.from(s)
 	if l == nil {
 		return
 	}
-	l.Seq = m.Seq
+	l.Notice(m)
 	if m.Recall {
 		b.giveBack(l)
 	}
@@ -97,7 +102,7 @@ func (b *Loans) OnNotice(s *session.Session, m *wire.LoanNotice) {
 
 // Tick returns the loans that are spent or old.
 func (b *Loans) Tick(o *op.Op, now int64) {
-	over := func(l *loan) bool { return now >= l.until || l.spent() || !l.lasts() }
+	over := func(l *offer) bool { return now >= l.until || l.Spent() || !l.lasts() }
 	if !slices.ContainsFunc(b.loans, over) {
 		return
 	}
@@ -110,22 +115,13 @@ func (b *Loans) Tick(o *op.Op, now int64) {
 }
 
 // giveBack ends a loan. If its link has ended, the reconnect declares the borrowed caps like all others.
-func (b *Loans) giveBack(l *loan) {
-	b.loans = slices.DeleteFunc(b.loans, func(other *loan) bool { return other == l })
+func (b *Loans) giveBack(l *offer) {
+	b.loans = slices.DeleteFunc(b.loans, func(other *offer) bool { return other == l })
 	if !l.lasts() || b.Caps.Sessions.Closing {
 		return
 	}
-	slices.Sort(l.borrowed)
-	var held []wire.Ino
-	for _, ino := range slices.Compact(l.borrowed) {
-		// If a reply has replaced the cap by a smaller one, the borrowed bits last until their revoke ends.
-		if in := b.Caps.Inodes.Get(ino); in != nil && in.At == l.auth && (in.Borrowed() || in.Cap.Revoking()) {
-			held = append(held, ino)
-		}
+	for _, m := range l.Return(func(ino wire.Ino) loan.Holding { return l.holding(b.Caps.Inodes.Get(ino)) }) {
+		l.auth.Send(m)
 	}
-	for ; len(held) > wire.MaxReturned; held = held[wire.MaxReturned:] {
-		l.auth.Send(&wire.LoanReturn{Inos: held[:wire.MaxReturned]})
-	}
-	l.auth.Send(&wire.LoanReturn{Inos: held, Last: true})
 	l.auth.EndLoan()
 }

@@ -32,25 +32,25 @@ func (b *Loans) Read(o *op.Op, r *wire.Request) (*request.Call, error) {
 	if l == nil {
 		return nil, nil
 	}
-	if b.usable(l, dir) {
+	if seq, ok := l.MayAsk(); ok && b.usable(l, dir) {
 		dir.Ref()
 		defer dir.Unref()
-		if cl, err := (&read{b, l, dir, dir.Age()}).run(o, r); cl != nil {
+		if cl, err := (&read{b, l, dir, dir.Age(), seq}).run(o, r); cl != nil {
 			return cl, err
 		}
 	}
 	cl := b.Caps.Requests.Send(o, r)
 	err := b.Caps.Requests.Finish(o, cl)
 	if !cl.Abandoned && cl.Reply != nil && cl.Session == l.auth {
-		l.confirmed.Store(true)
+		l.Confirm()
 	}
 	return cl, err
 }
 
-func (b *Loans) usable(l *loan, dir *inode.Inode) bool {
+func (b *Loans) usable(l *offer, dir *inode.Inode) bool {
 	// A new session is worth its wait. A rank of an older release refuses the request.
-	answers := (l.replica.IsOpen() || !l.replica.Known) && b.Caps.Env.Now() >= b.shunnedUntil[l.Replica].Load()
-	return answers && l.confirmed.Load() && !l.spent() && l.covers(dir.Ino) && steady(dir)
+	answers := (l.replica.IsOpen() || !l.replica.Known) && b.Caps.Env.Now() >= b.shunnedUntil[l.replica.Rank].Load()
+	return answers && l.covers(dir.Ino) && steady(dir)
 }
 
 // steady reports whether the names of dir can be cached under Fs.
@@ -61,9 +61,10 @@ func steady(dir *inode.Inode) bool {
 // A read is one request to a replica.
 type read struct {
 	*Loans
-	loan *loan
+	loan *offer
 	dir  *inode.Inode
 	age  dentry.Age
+	seq  uint64
 }
 
 // run returns the call as the authority would have answered it, or nil if that has to be asked.
@@ -76,7 +77,7 @@ func (x *read) run(o *op.Op, r *wire.Request) (*request.Call, error) {
 	var err error
 	switch {
 	case r.Op == wire.OpReaddir:
-		if !x.takeListing(o, m) {
+		if x.loan.Foreign(m) || !x.takeListing(o, m) {
 			return nil, nil
 		}
 	case len(m.Entries) == 0:
@@ -94,16 +95,16 @@ func (x *read) run(o *op.Op, r *wire.Request) (*request.Call, error) {
 func (x *read) ask(o *op.Op, r *wire.Request) *wire.Reply {
 	l, requests := x.loan, x.Caps.Requests
 	cl := requests.For(o, &wire.Request{Op: wire.OpReadReplica, Flags: r.Flags, Ino: r.Ino, Name: r.Name, Cookie: r.Cookie,
-		Replica: &wire.ReplicaRead{Auth: l.auth.Rank, Seq: l.Seq, Bits: wire.PageBits(x.dir.Attr.Size)}})
+		Replica: &wire.ReplicaRead{Auth: l.auth.Rank, Seq: x.seq, Bits: wire.PageBits(x.dir.Attr.Size)}})
 	requests.StartOn(cl, nil, l.replica, r.Ino)
 	switch err := requests.FinishWithin(o, cl, patience); {
 	case err == nil:
 		return cl.Reply
 	case errors.Is(err, context.DeadlineExceeded):
-		x.shunnedUntil[l.Replica].Store(x.Caps.Env.Now() + shunFor)
-		x.Caps.Env.Log.Warn().Int32("rank", int32(l.Replica)).Msg("a read replica does not answer: it is not asked for a minute")
+		x.shunnedUntil[l.replica.Rank].Store(x.Caps.Env.Now() + shunFor)
+		x.Caps.Env.Log.Warn().Int32("rank", int32(l.replica.Rank)).Msg("a read replica does not answer: it is not asked for a minute")
 	case !errors.Is(err, syscall.EAGAIN):
-		l.note(&l.refused, r.Ino)
+		l.noteRefused(r.Ino)
 	}
 	return nil
 }
@@ -111,8 +112,7 @@ func (x *read) ask(o *op.Op, r *wire.Request) *wire.Reply {
 // current reports whether the replica knew of every withdrawal that this client knows of (RR3).
 func (x *read) current(m *wire.Reply) bool {
 	l := x.loan
-	sameDaemon := m.ReplicaSeq>>32 == l.Seq>>32
-	return l.lasts() && sameDaemon && m.ReplicaSeq >= l.Seq && x.dir.At == l.auth && x.dir.Age() == x.age && steady(x.dir)
+	return l.lasts() && l.Current(m) && x.dir.At == l.auth && x.dir.Age() == x.age && steady(x.dir)
 }
 
 func (x *read) learn(name string, ino wire.Ino) {
@@ -140,29 +140,14 @@ func (x *read) take(o *op.Op, m *wire.Reply, e *wire.DirEntry) *inode.Inode {
 	}
 	x.learn(e.Name, e.Ino)
 	in.LocateAt(x.dir, e.Name)
-	if e.Stat != nil && e.Stat.Cap != nil {
-		x.borrow(in, *e.Stat)
+	if e.Stat != nil && !in.Unsettled() {
+		if st := x.loan.Borrow(e.Stat, x.loan.holding(in)); st != nil {
+			x.Caps.ApplyStat(x.loan.auth, in, st)
+		}
 	}
 	if in.Cap.ID() == 0 {
 		return nil
 	}
 	in.Ref()
 	return in
-}
-
-// borrow leaves alone an inode about which the client and its rank may be talking.
-func (x *read) borrow(in *inode.Inode, st wire.InodeStat) {
-	l := x.loan
-	switch {
-	case in.Unsettled():
-		return
-	case in.Borrowed() && in.At == l.auth: // a listing may have left out its inline data
-	case in.Cap.ID() != 0 || in.Referenced() || !l.auth.MayBorrow(in.Ino):
-		return
-	default:
-		l.note(&l.borrowed, in.Ino)
-	}
-	st.Cap = new(*st.Cap)
-	st.Cap.ID = l.CapID
-	x.Caps.ApplyStat(l.auth, in, &st)
 }

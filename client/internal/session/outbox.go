@@ -131,7 +131,7 @@ func (s *Session) Release(ino wire.Ino, id uint64, mseq, seq uint32) int {
 	if s.Lent(id) {
 		return len(s.releases)
 	}
-	s.loan.noteEnded(ino)
+	s.CapEnded(ino)
 	s.releases = append(s.releases, wire.ReleasedCap{Ino: ino, CapID: id, Mseq: mseq, IssueSeq: seq})
 	return len(s.releases)
 }

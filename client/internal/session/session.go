@@ -16,7 +16,7 @@ import (
 // Features are announced to every rank.
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
 	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
-	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientChanges
+	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientLoanZones | wire.ClientChanges
 
 // State is how far a session has come on its link.
 type State uint8
@@ -57,7 +57,7 @@ type Session struct {
 	renewed  int64
 	renewals map[uint64]int64 // when each was sent
 	losses   lossCursor
-	loan     loan
+	loan     linkLoan
 
 	queued    atomic.Bool
 	lingering atomic.Int32 // asynchronous requests and inline flushes that wait for others

@@ -9,10 +9,12 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// A loan lets a client take read caps on any published inode, without a record at this rank (RR1).
+// A loan lets a client take read caps on the published inodes of its zones, without a record at this
+// rank (RR1).
 type loan struct {
 	session *sessions.Session
 	capID   uint64
+	zones   map[wire.Zone]bool // up to wire.MaxZones
 }
 
 // lentCaps returns those that a client may have borrowed on a published inode.
@@ -21,9 +23,11 @@ func lentCaps(in *cache.Inode) caps.Bits { return IdleCaps & Issuable(in) }
 // Lend offers a loan to a session that has none.
 func (p *Publication) Lend(s *sessions.Session, replica wire.Rank, maxCaps int) {
 	p.caps.lastID++
-	p.loans = append(p.loans, loan{s, p.caps.lastID})
+	l := &loan{session: s, capID: p.caps.lastID, zones: map[wire.Zone]bool{}}
+	p.loans = append(p.loans, l)
+	p.loanOf[s] = l
 	s.Borrows = true
-	p.caps.Sessions.Send(s, 0, 0, &wire.LoanOffer{CapID: p.caps.lastID, Seq: p.Seq(), Replica: replica, MaxCaps: uint32(maxCaps)})
+	p.caps.Sessions.Send(s, 0, 0, &wire.LoanOffer{CapID: l.capID, Seq: p.Seq(), Replica: replica, MaxCaps: uint32(maxCaps), Zoned: true})
 }
 
 // Loans counts those that are not returned.
@@ -44,8 +48,8 @@ func (p *Publication) notifyClients(recall bool) {
 // OnReturn records the caps that a client has borrowed. Those on withdrawn inodes have a record already.
 func (p *Publication) OnReturn(s *sessions.Session, m *wire.LoanReturn) {
 	c := p.caps
-	i := slices.IndexFunc(p.loans, func(l loan) bool { return l.session == s })
-	if i < 0 || len(m.Inos) > wire.MaxReturned {
+	l := p.loanOf[s]
+	if l == nil || len(m.Inos) > wire.MaxReturned {
 		c.Env.Warnf("session %v: invalid return of a loan, with %d caps", s.Instance, len(m.Inos))
 		return
 	}
@@ -62,7 +66,7 @@ func (p *Publication) OnReturn(s *sessions.Session, m *wire.LoanReturn) {
 			continue
 		}
 		rec = p.record(in, s)
-		rec.ID = p.loans[i].capID
+		rec.ID = l.capID
 		c.Trace.Reply(s, rec)
 	}
 	p.sendAtimes(s, atimes)
@@ -75,7 +79,8 @@ func (p *Publication) OnReturn(s *sessions.Session, m *wire.LoanReturn) {
 func (p *Publication) endLoan(s *sessions.Session) {
 	if s.Borrows {
 		s.Borrows = false
-		p.loans = slices.DeleteFunc(p.loans, func(l loan) bool { return l.session == s })
+		delete(p.loanOf, s)
+		p.loans = slices.DeleteFunc(p.loans, func(l *loan) bool { return l.session == s })
 	}
 }
 

@@ -20,8 +20,10 @@ type Publication struct {
 	caps     *Caps
 	viewer   *sessions.Session // has the features of every borrower
 	seq      uint64
-	loans    []loan
-	inodes   []*cache.Inode // also those that were withdrawn
+	loans    []*loan
+	loanOf   map[*sessions.Session]*loan // the same
+	zones    map[wire.Ino]wire.Zone      // of the published inodes
+	inodes   []*cache.Inode              // also those that were withdrawn
 	bytes    int64
 	due      []*cache.Inode // a lock waits for their withdrawal
 	clearing bool
@@ -35,7 +37,8 @@ type Publication struct {
 var CapLocks = [...]int{cache.LockFile, cache.LockAuth, cache.LockLink, cache.LockXattr}
 
 func newPublication(c *Caps) *Publication {
-	p := &Publication{caps: c, viewer: sessions.Internal(), accessed: map[wire.Ino]bool{}}
+	p := &Publication{caps: c, viewer: sessions.Internal(), accessed: map[wire.Ino]bool{},
+		loanOf: map[*sessions.Session]*loan{}, zones: map[wire.Ino]wire.Zone{}}
 	p.viewer.Features = wire.ClientSnapshots | wire.ClientDiskCache
 	return p
 }
@@ -70,8 +73,9 @@ func (p *Publication) Unused(in *cache.Inode) bool {
 	return Unwritten(in) == wire.MaskAll
 }
 
-// Publish returns what borrowers may cache of in, with its stamp, or nil if in may be changing.
-func (p *Publication) Publish(in *cache.Inode) (*wire.InodeStat, journal.Pos) {
+// Publish returns what borrowers may cache of in, with its stamp, or nil if in may be changing. It is
+// dir or one of its entries.
+func (p *Publication) Publish(in, dir *cache.Inode) (*wire.InodeStat, journal.Pos) {
 	c := p.caps
 	if !p.Unused(in) {
 		return nil, 0
@@ -83,12 +87,14 @@ func (p *Publication) Publish(in *cache.Inode) (*wire.InodeStat, journal.Pos) {
 	}
 	if !in.Published {
 		c.Cache.WithdrawSoon = p.withdrawSoon
+		p.zones[in.Ino()] = p.zoneOf(in, dir)
 		in.Published = true
 		in.Pin()
 		p.inodes = append(p.inodes, in)
 		p.bytes += cache.CapBytes() + int64(in.ExtraBytes())
 	}
-	lent := &wire.Cap{Seq: 1, Pending: lentCaps(in), Barrier: c.Store.Barrier(), Inline: in.Rec.Inline() != nil}
+	lent := &wire.Cap{ID: uint64(p.zones[in.Ino()]), Seq: 1, Pending: lentCaps(in), Barrier: c.Store.Barrier(),
+		Inline: in.Rec.Inline() != nil}
 	st := &wire.InodeStat{Cap: lent, Valid: wire.MaskAll}
 	showInline(in, st)
 	stamp := c.fillStat(in, p.viewer, st, true)
@@ -113,16 +119,19 @@ func (p *Publication) Run() bool {
 	return len(due) > 0
 }
 
-// Withdraw ends the publication of in. Every client with a loan gets a record of the caps that it may
-// have borrowed, so that they are revoked like any others (RR2).
+// Withdraw ends the publication of in. Every client with a loan of its zone gets a record of the caps that
+// it may have borrowed, so that they are revoked like any others (RR2).
 func (p *Publication) Withdraw(in *cache.Inode) {
 	if !in.Published {
 		return
 	}
 	p.advance(&wire.PageNotice{Prev: p.Seq(), Withdrawn: in.Ino()})
+	zone := p.zones[in.Ino()]
 	for _, l := range p.loans {
-		p.sendAtimes(l.session, p.appendAtime(nil, in))
-		p.recordAndSend(in, l.session)
+		if l.zones[zone] {
+			p.sendAtimes(l.session, p.appendAtime(nil, in))
+			p.recordAndSend(in, l.session)
+		}
 	}
 	p.unpublish(in)
 }
@@ -131,6 +140,7 @@ func (p *Publication) unpublish(in *cache.Inode) {
 	if in.Published {
 		in.Published = false
 		delete(p.accessed, in.Ino())
+		delete(p.zones, in.Ino())
 		p.caps.Refresh(in)
 		p.caps.Cache.Unpin(in)
 	}

@@ -27,7 +27,7 @@ func (s lookup) Plan(q *request.Request) (e errno.Code) {
 func (s lookup) Apply(q *request.Request) errno.Code {
 	rep := &wire.Reply{Far: q.Far}
 	if q.Dn != nil {
-		s.Requests.ReadReplicas.Reading(q.Session, q.Dn.Parent())
+		s.Requests.ReadReplicas.Reading(q.Session, q.Dn.Parent(), q.In)
 		q.DependOn(&q.Dn.Stamp)
 		rep.Lease = s.Caps.Leases.Grant(q.Dn, q.Session)
 	}

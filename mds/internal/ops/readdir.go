@@ -81,7 +81,7 @@ func (s readdir) Apply(q *request.Request) errno.Code {
 	if list.Foreign() { // the local fragments before it are empty
 		return q.RedirectToFrag(q.In.Dir(), list.End)
 	}
-	s.Requests.ReadReplicas.Reading(q.Session, q.In)
+	s.Requests.ReadReplicas.Reading(q.Session, q.In, nil)
 	limit, size := s.limit(q), 0
 	dentries := s.Frags.Entries(list, limit+1)
 	rep := &wire.Reply{Entries: make([]wire.DirEntry, 0, min(limit, len(dentries)))}

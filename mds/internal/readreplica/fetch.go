@@ -153,7 +153,7 @@ func (f *fetch) bringToSync(q *request.Request, in *cache.Inode) {
 // Apply implements request.Op.
 func (f *fetch) Apply(q *request.Request) errno.Code {
 	s, published := f.s, f.s.Caps.Publication
-	dir, stamp := published.Publish(q.In)
+	dir, stamp := published.Publish(q.In, q.In)
 	if dir == nil {
 		return errno.EBUSY
 	}
@@ -163,7 +163,7 @@ func (f *fetch) Apply(q *request.Request) errno.Code {
 		entry := wire.DirEntry{Name: dn.Name(), Ino: dn.Ino(), Mode: dn.Type(), Cookie: dn.Cookie()}
 		var after journal.Pos
 		if in := f.inodeOf(dn); s.suitable(in) && bytes < maxPageBytes {
-			entry.Stat, after = published.Publish(in)
+			entry.Stat, after = published.Publish(in, q.In)
 		}
 		stamp = max(stamp, after, dn.Stamp.For(0))
 		bytes += statBytes(entry.Stat)

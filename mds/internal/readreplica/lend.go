@@ -82,13 +82,22 @@ func (s *Service) quiet(in *cache.Inode) bool {
 	return ageNs >= quietIntervals*s.cfg.MinLoad*float64(s.cfg.IntervalNs)
 }
 
-// Reading precedes the reply to a lookup or a listing in dir, and may offer its client a loan.
-func (s *Service) Reading(client *sessions.Session, dir *cache.Inode) {
+// Reading precedes the reply to a listing of dir, or to a lookup there that has found an inode or nil.
+// It may offer the client a loan, and extends its loan to what it reads.
+func (s *Service) Reading(client *sessions.Session, dir, found *cache.Inode) {
+	s.offerLoan(client, dir)
+	s.Caps.Publication.Extend(client, dir, dir)
+	if found != nil {
+		s.Caps.Publication.Extend(client, found, dir)
+	}
+}
+
+func (s *Service) offerLoan(client *sessions.Session, dir *cache.Inode) {
 	l := &s.lender
 	switch {
 	case s.Env.Now >= l.loadsUntil || s.paused() || s.Cache.Crowded():
 		return
-	case client.Borrows || client.State() != sessions.Open || client.Features&wire.ClientLoans == 0:
+	case client.Borrows || client.State() != sessions.Open || client.Features&wire.ClientLoanZones == 0:
 		return
 	case !mayRead(client) || !s.quiet(dir):
 		return

@@ -2,6 +2,9 @@ package readreplica
 
 import (
 	"fmt"
+	"maps"
+	"path"
+	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -28,7 +31,7 @@ func newScene() *scene {
 	s.Env.Wall.Sec = 1000
 	s.service = New(Config{IntervalNs: 1e9, MinLoad: 0.25}, s.Pipeline, s.Peers)
 	s.client = s.Client(1)
-	s.client.Features = wire.ClientLoans
+	s.client.Features = wire.ClientLoanZones
 	s.dir = s.Add(s.Root, "d", record.ModeDir)
 	for i := range 700 {
 		s.files = append(s.files, s.Add(s.dir, fmt.Sprint(i), record.ModeReg))
@@ -65,7 +68,7 @@ func (s *scene) list(t *testing.T) (names, inodes int) {
 func (s *scene) storm(loads ...float64) {
 	s.service.SetLoads(loads)
 	for range 100 {
-		s.service.Reading(s.client, s.dir)
+		s.service.Reading(s.client, s.dir, nil)
 	}
 }
 
@@ -80,7 +83,7 @@ func TestWhoGetsALoan(t *testing.T) {
 		"busy":            {func(*scene) {}, []float64{1, 0}, 1},
 		"idle":            {func(*scene) {}, nil, 0},
 		"all are busy":    {func(*scene) {}, []float64{1, 0.9}, 0},
-		"released mount":  {func(s *scene) { s.client.Features = 0 }, []float64{1, 0}, 0},
+		"released mount":  {func(s *scene) { s.client.Features = wire.ClientLoans }, []float64{1, 0}, 0},
 		"key with a path": {(*scene).confine, []float64{1, 0}, 0},
 		"recent change":   {func(s *scene) { s.Env.Wall.Sec = 4 }, []float64{1, 0}, 0},
 	} {
@@ -139,6 +142,42 @@ func TestManyChangesEndThePublication(t *testing.T) {
 	s.storm(1, 0)
 	if other.Pins() != 0 || other.Caps.Len() != 0 || kept.Caps.Len() != 1 || s.client.Borrows {
 		t.Errorf("%d pins, %d and %d caps; a new loan: %v", other.Pins(), other.Caps.Len(), kept.Caps.Len(), s.client.Borrows)
+	}
+}
+
+func TestAWithdrawalConcernsOnlyTheLoansOfItsZone(t *testing.T) {
+	s := newScene()
+	inodes := map[string]*cache.Inode{".": s.Root}
+	add := func(mode uint32, names ...string) {
+		for _, name := range names {
+			inodes[name] = s.Add(inodes[path.Dir(name)], path.Base(name), mode)
+		}
+	}
+	add(record.ModeDir, "home", "home/ann", "home/bob", "home/ann/env", "home/ann/src", "home/bob/env", "sw")
+	add(record.ModeReg, "home/ann/env/f", "home/ann/src/f", "home/ann/f", "home/bob/env/f", "home/bob/f", "sw/f")
+	names := slices.Sorted(maps.Keys(inodes))
+	for _, name := range names {
+		if inodes[name].IsDir() {
+			s.service.Handle(1, &wire.PageFetch{ID: wire.PageID{Dir: inodes[name].Ino()}})
+			s.Settle()
+		}
+	}
+	s.Caps.Publication.Lend(s.client, 1, minLoan)
+	s.service.Reading(s.client, inodes["home"], inodes["home/ann"])
+
+	var recorded []string
+	for _, name := range names {
+		if !inodes[name].Published {
+			t.Fatalf("%s is not published", name)
+		}
+		s.Caps.Publication.Withdraw(inodes[name])
+		if inodes[name].Caps.Len() > 0 {
+			recorded = append(recorded, name)
+		}
+	}
+	want := []string{"home", "home/ann", "home/ann/env", "home/ann/env/f", "home/ann/f", "home/ann/src", "home/ann/src/f"}
+	if !slices.Equal(recorded, want) {
+		t.Errorf("the client has caps on %q, want %q", recorded, want)
 	}
 }
 

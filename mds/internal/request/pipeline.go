@@ -41,16 +41,16 @@ type Guard interface {
 
 // ReadReplicas has other ranks answer reads while this one is busy.
 type ReadReplicas interface {
-	// Reading precedes the reply to a lookup or a listing.
-	Reading(s *sessions.Session, dir *cache.Inode)
+	// Reading precedes the reply to a lookup or a listing. found may be nil.
+	Reading(s *sessions.Session, dir, found *cache.Inode)
 	// BeforeExport may park q until nothing below root is published.
 	BeforeExport(q *Request, root *cache.Inode) errno.Code
 }
 
 type noReplicas struct{}
 
-func (noReplicas) Reading(*sessions.Session, *cache.Inode)        {}
-func (noReplicas) BeforeExport(*Request, *cache.Inode) errno.Code { return errno.OK }
+func (noReplicas) Reading(*sessions.Session, *cache.Inode, *cache.Inode) {}
+func (noReplicas) BeforeExport(*Request, *cache.Inode) errno.Code        { return errno.OK }
 
 // Deps are the components that a Pipeline uses.
 type Deps struct {
