@@ -46,4 +46,7 @@ const (
 	FaultSnapUntrimmed   // the metadata pool is not trimmed (SN7)
 	FaultSnapNeverThaws  // a rank stays frozen beyond the budget (SN8)
 	FaultSnapStatsLag    // a cut does not wait for statistics, so a diff misses changes (SN9)
+
+	FaultLoanUnzoned   // clients borrow in zones whose withdrawals record no caps for them (RR2)
+	FaultLoanUnnoticed // clients do not learn the sequence numbers of withdrawals (RR3)
 )

@@ -136,6 +136,18 @@ func (r *Rank) seedFault(f Fault) {
 		}
 	case FaultReplicaStays:
 		r.replicas.Ancestors.Hooks.Lock = func(wire.Ino) *locker.Lock { return nil }
+	case FaultLoanUnzoned:
+		r.editMessages(func(_ uint64, m wire.Message) {
+			if offer, is := m.(*wire.LoanOffer); is {
+				offer.Zoned = false
+			}
+		})
+	case FaultLoanUnnoticed:
+		r.editMessages(func(_ uint64, m wire.Message) {
+			if notice, is := m.(*wire.LoanNotice); is {
+				notice.Seq &^= math.MaxUint32
+			}
+		})
 
 		// Migration.
 	case FaultServePending:
@@ -213,11 +225,17 @@ func (r *Rank) editObjectOps(edit func(*objio.Op)) {
 }
 
 func (r *Rank) editCapMessages(edit func(client uint64, m *wire.CapGrant)) {
+	r.editMessages(func(client uint64, m wire.Message) {
+		if grant, is := m.(*wire.CapGrant); is {
+			edit(client, grant)
+		}
+	})
+}
+
+func (r *Rank) editMessages(edit func(client uint64, m wire.Message)) {
 	deliver := r.sessions.Deliver
 	r.sessions.Deliver = func(s *sessions.Session, m output.Message) {
-		if grant, is := m.Body.(*wire.CapGrant); is {
-			edit(s.ID(), grant)
-		}
+		edit(s.ID(), m.Body)
 		deliver(s, m)
 	}
 }

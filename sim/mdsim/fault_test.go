@@ -51,12 +51,13 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 		{"a region is granted while another client has it", mds.FaultRegionEarly, 1, "regions", 0},
 		{"a directory is delegated while others cache its entries", mds.FaultDelegateShared, 12, "delegated", 0},
 		{"a read of sums recalls no delegation", mds.FaultAsyncUncounted, 184, "delegated", 0},
+		{"caps are borrowed outside the zones of a loan", mds.FaultLoanUnzoned, 5, "reads", 0},
 		{"file locks forgotten by a restart", 0, 2, "locks", wrong.Of(wrong.LockLostOnRestart)},
 		{"waiters for file locks forgotten by a restart", 0, 3, "locks", wrong.Of(wrong.WaiterLostOnRestart)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			o := Options{Seed: c.seed, Class: c.class, Faults: c.fault, Wrong: c.wrong}
+			o := Options{Seed: c.seed, Class: c.class, Faults: c.fault, Wrong: c.wrong, Loans: c.class == readsClass.name}
 			if err := Run(o); err != nil {
 				t.Logf("caught by seed %d of %s: %.300v", c.seed, c.name, err)
 				if o.Faults, o.Wrong = 0, 0; Run(o) != nil {

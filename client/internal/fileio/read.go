@@ -256,7 +256,10 @@ func (f *Files) readObjects(o *op.Op, in *inode.Inode, r extent.Range) (data []b
 	// What is buffered now may land after the OSD's read. What is buffered then is newer.
 	buffered, all := in.Buffer.Parts(r)
 	var parts extent.List
-	if !all || len(buffered) == 0 {
+	// Without Fc, as in a region, a fence lets others overwrite the buffered range at once. A host that
+	// is cut off notices that only at the OSDs (K2).
+	trusted := in.Cap.Implemented()&(caps.FileCache|caps.FileLazy) != 0
+	if !all || len(buffered) == 0 || !trusted {
 		spans, batch, err := f.callSpans(o, in, wire.ObjRead, r)
 		if err != nil {
 			return nil, 0, err
