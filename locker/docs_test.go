@@ -82,7 +82,8 @@ func renderPage(d Dump) string {
 	for _, r := range reserved {
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", r.class, strings.ReplaceAll(r.states, " ", ", "), r.reason)
 	}
-	b.WriteString("\n")
+	b.WriteString("\nThe column `repclients` is reserved too: replicas issue no caps, and other ranks serve readers through\n" +
+		"[loans](../internals/ranks.md#read-replicas). So are auth pins. Some of the models include both.\n\n")
 	pagePolicy(&b, d)
 	pageMessages(&b, d)
 	more, err := os.ReadFile("testdata/locks_page.md")
