@@ -227,7 +227,7 @@ check: lint compat python-check $(if $(WITH_S3),s3-check) ## run the linters, an
 	$(GO) vet ./...
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not gofmt-ed:"; echo "$$bad"; exit 1; fi
 	$(GO) test ./internal/archtest ./internal/doctest ./internal/shell/conf ./internal/base/metrics
-	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/base/wrong ./internal/app/cluster/health ./cmd/capstan
+	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/base/wrong ./internal/base/sessiontable ./internal/app/cluster/health ./cmd/capstan
 
 bench: # single components: messages, the journal, the store, the rank and its locks
 	$(GO) test -run '^$$' -bench . -benchmem ./wire ./msgr ./journal ./osd/... ./mds ./locker
@@ -259,12 +259,12 @@ docs: ## regenerate the pages that come out of tables
 	$(GO) run ./cmd/capstan config --docs > docs/reference/config.md
 	$(GO) run ./cmd/capstan metrics --docs > docs/reference/metrics.md
 	$(GO) run ./cmd/capstan health --docs > docs/reference/health.md
-	$(GO) test ./locker ./internal/base/wrong ./mds ./cmd/capstan -run 'Fresh|Docs|Diagram' -rewrite
+	$(GO) test ./locker ./internal/base/wrong ./internal/base/sessiontable ./mds ./cmd/capstan -run 'Fresh|Docs|Diagram' -rewrite
 
 .PHONY: lock-coverage
 lock-coverage: # the rows of the lock tables that running ranks enter, and why the others are reserved
 	@$(GOTEST) -count=1 -v -run '^TestLockCoverage$$' ./mds | sed -E '/^=== |--- PASS/d; s/^ *lockcoverage_test.go:[0-9]+: //'
 
 .PHONY: explore
-explore: # every state of all lock worlds, with counts: about an hour on one core, 8 GB
-	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker ./mds/internal/cut
+explore: # every state of all models of locks, sessions and loans, with counts: about an hour on one core, 8 GB
+	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker ./mds/internal/cut ./internal/base/sessiontable

@@ -27,7 +27,7 @@ var allowed = map[string][]string{
 	"mds": { // wrong: seeded bugs, a value in the configuration of whoever has them
 		"internal/base/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap",
 		"wire", "mds/filelock", "mds/balancer", "internal/base/agenda", "internal/base/chain",
-		"internal/base/wrong", "internal/base/watch", "internal/base/owners", "internal/rankjournal",
+		"internal/base/wrong", "internal/base/watch", "internal/base/owners", "internal/rankjournal", "internal/base/sessiontable",
 	},
 	"internal/rankjournal": {"journal", "wire"}, // outside mds/internal, since fsck reads journals too
 	"mds/filelock":         {"wire", "internal/base/wrong"},
@@ -84,7 +84,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "internal/rankjournal", "internal/triage", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/rate", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "internal/rankjournal", "internal/triage", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/sessiontable", "internal/base/rate", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

@@ -22,7 +22,7 @@ var contents = []struct{ index, dir, names string }{
 	{usersIndex, "docs/guides", "snapshots backup disaster-recovery security encryption"},
 	{usersIndex, "docs/guides", "troubleshooting repair"},
 	{usersIndex, "docs/reference", "limits guarantees corner-cases vxattrs interfaces threat-model glossary"},
-	{usersIndex, "docs/reference", "cli config health metrics lock-tables"}, // generated
+	{usersIndex, "docs/reference", "cli config health metrics lock-tables session-tables"}, // generated
 	{usersIndex, "docs", "performance internals/README"},
 
 	{contributorsIndex, ".", "CONTRIBUTING"},
