@@ -118,7 +118,7 @@ func (c *Client) Waits() Report {
 		r.Waits = append(r.Waits, x)
 	}
 	for _, s := range c.sessions.All() {
-		r.Sessions = append(r.Sessions, SessionReport{Rank: int32(s.Rank), State: s.State.String(), With: s.Holder.String(),
+		r.Sessions = append(r.Sessions, SessionReport{Rank: int32(s.Rank), State: s.State(), With: s.Holder.String(),
 			ValidMs: (s.Valid - c.env.Now()) / 1e6, Kept: len(s.Kept())})
 	}
 	r.Session, r.Rank, r.ValidMs = r.Sessions[0].State, r.Sessions[0].With, r.Sessions[0].ValidMs

@@ -49,7 +49,7 @@ func (b *Loans) Read(o *op.Op, r *wire.Request) (*request.Call, error) {
 
 func (b *Loans) usable(l *offer, dir *inode.Inode) bool {
 	// A new session is worth its wait. A rank of an older release refuses the request.
-	answers := (l.replica.IsOpen() || !l.replica.Known) && b.Caps.Env.Now() >= b.shunnedUntil[l.replica.Rank].Load()
+	answers := (l.replica.IsOpen() || !l.replica.Known()) && b.Caps.Env.Now() >= b.shunnedUntil[l.replica.Rank].Load()
 	return answers && l.covers(dir.Ino) && steady(dir)
 }
 

@@ -44,7 +44,7 @@ func (l *Locks) decidesLocally(in *inode.Inode, lk wire.FileLock) (d delegation,
 	d, held := l.delegations[in.Ino]
 	l.mu.Unlock()
 	switch {
-	case !held || d.from != in.At || !d.from.IsOpen() || !d.from.Usable() || l.Env.Now() >= d.until:
+	case !held || d.from != in.At || !d.from.MayGrant(d.until):
 		return d, false
 	case d.sharedOnly && lk.Type == wire.LockWrite:
 		return d, false

@@ -308,7 +308,7 @@ func (l *Locks) Reconnected(to *session.Session) {
 func (l *Locks) waiters(to *session.Session, mv *move) (waits []wire.ReconnectLock) {
 	moving := slices.Sorted(slices.Values(mv.Inos))
 	for _, s := range l.Sessions.All() {
-		if s == to && s.State == session.Reconnecting {
+		if s == to && s.Reconnecting() {
 			continue // they are declared like any other
 		}
 		for _, cl := range s.Reads() {

@@ -86,7 +86,7 @@ func (q *Quotas) Reset() {
 // trusts reports whether to go by what was learned under gen. While its rank fails over, the last
 // answer stands, so that writes go on.
 func (q *Quotas) trusts(gen uint32, from *session.Session) bool {
-	return gen == q.Inodes.QuotaGen.Load() || gen != 0 && from.Known && !from.IsOpen()
+	return gen == q.Inodes.QuotaGen.Load() || gen != 0 && from.Known() && !from.IsOpen()
 }
 
 func (q *Quotas) realm(k key) *realm {

@@ -64,12 +64,12 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 		}
 		cl := request.Of(e.Call)
 		ch := repeats[cl]
-		if ch == nil && (e.Early || s.Known && !cl.Reclaims) {
+		if ch == nil && (e.Early || s.Known() && !cl.Reclaims) {
 			ch = r.strandChange(cl, e.Early)
 		} else if !e.Early {
 			r.postpone(e.Call)
 		}
-		if ch != nil && (e.Early || s.Known) {
+		if ch != nil && (e.Early || s.Known()) {
 			ch.rank, ch.tid = r.ranks[s], e.Tid
 			ch.repeated = false
 			cl.Settled(o, 0)

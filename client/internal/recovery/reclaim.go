@@ -65,7 +65,7 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	r.reclaim = next
 	for _, s := range r.Sessions.All() {
 		if rank := next.ranks[s]; rank == nil || rank.answered {
-			next.ranks[s] = &evictedSession{answered: !s.Known || !inherit}
+			next.ranks[s] = &evictedSession{answered: !s.Known() || !inherit}
 		}
 	}
 	for in := range r.Inodes.All {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -67,7 +68,7 @@ func (s *Session) run() {
 	for pause := firstPause; !t.Closing && t.Denial == nil && !op.Fired(s.env.Closed); {
 		changed := t.Net.Changed()
 		addr, holder, state := t.Net.Rank(s.Rank)
-		ready := state == clustermap.RankActive || s.Known &&
+		ready := state == clustermap.RankActive || s.Known() &&
 			(state == clustermap.RankReconnect || state == clustermap.RankRejoin || state == clustermap.RankClientReplay)
 		if s.Gone() {
 			s.missedStop(o)
@@ -120,15 +121,15 @@ func (s *Session) connect(o *op.Op, addr string, holder wire.Instance) *receiver
 	}
 	s.setLink(l)
 	s.life = life
+	s.on(sessiontable.OnLink)
 	switch {
 	case t.Resumer != nil:
-		s.State, s.openSent = Opening, s.env.Now()
+		s.openSent = s.env.Now()
 		t.Resumer.Ask(s)
-	case s.Known:
-		s.State = Reconnecting
+	case s.Known():
 		s.reconnect(o)
 	default:
-		s.State, s.openSent = Opening, s.env.Now()
+		s.openSent = s.env.Now()
 		s.save()
 		s.Send(&wire.SessionOpen{Instance: t.Instance, Host: t.Host, Features: Features | t.Optional, Previous: s.previous})
 	}
@@ -139,7 +140,7 @@ func (s *Session) connect(o *op.Op, addr string, holder wire.Instance) *receiver
 // stay keeps the link until it ends, another daemon takes the rank, or any rank evicts the client.
 func (s *Session) stay(o *op.Op, holder wire.Instance, r *receiver) {
 	t := s.set
-	for !s.evicted && s.link != nil && s.life == t.Life && s.State != None && !op.Fired(r.done) && !op.Fired(s.env.Closed) {
+	for s.row().Link && s.link != nil && s.life == t.Life && !op.Fired(r.done) && !op.Fired(s.env.Closed) {
 		mapChanged, changed := t.Net.Changed(), s.Changed.Next()
 		_, now, state := t.Net.Rank(s.Rank)
 		if now != holder && state != clustermap.RankFailed && state != clustermap.RankNone {
@@ -154,10 +155,10 @@ func (s *Session) stay(o *op.Op, holder wire.Instance, r *receiver) {
 			}
 		})
 	}
-	l, evicted := s.setLink(nil), s.evicted
+	l := s.setLink(nil)
 	s.LinkGen++
-	s.State, s.evicted = None, false
-	if evicted && s.life == t.Life {
+	s.on(sessiontable.OnUnlink)
+	if s.row().Restarts {
 		t.Cache.Evicted(o, true)
 	}
 	s.Changed.Wake()

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,19 +18,6 @@ import (
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
 	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
 	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientLoanZones | wire.ClientChanges
-
-// State is how far a session has come on its link.
-type State uint8
-
-// States.
-const (
-	None State = iota
-	Opening
-	Reconnecting
-	Open
-)
-
-func (s State) String() string { return [...]string{"none", "opening", "reconnecting", "open"}[s] }
 
 // Session is the one with a rank.
 type Session struct {
@@ -39,8 +27,6 @@ type Session struct {
 	env  *op.Env
 
 	// Only an exclusive operation changes these.
-	State    State
-	Known    bool          // the rank has the session, so the next link reconnects
 	Holder   wire.Instance // the daemon of the link
 	LinkGen  uint64        // tells messages of an earlier link from those of this one
 	Valid    int64         // caps may be used until then
@@ -48,9 +34,9 @@ type Session struct {
 	Mismatch error         // the rank is incompatible
 	Changed  op.Event
 	Clock    Clock
+	state    sessiontable.ClientState
 	link     Link // changed under mu too
 	life     uint64
-	evicted  bool
 	previous wire.Instance // that was evicted
 	openSent int64
 	renewSeq uint64
@@ -66,12 +52,6 @@ type Session struct {
 	outbox
 	inFlight
 }
-
-// IsOpen reports whether messages can be sent.
-func (s *Session) IsOpen() bool { return s.State == Open }
-
-// Usable reports whether caps may be used now.
-func (s *Session) Usable() bool { return s.env.Now() < s.Valid && s.set.Reclaim == nil }
 
 // KernelTimeout is the longest one that may rest on the session's caps.
 func (s *Session) KernelTimeout(now int64) int64 { return min(s.set.KernelLimit(), s.Valid-now) }
@@ -94,9 +74,9 @@ func (s *Session) Speaks(level wire.Level) bool {
 func (s *Session) save() {
 	switch state := s.env.State; {
 	case state == nil:
-	case s.Known:
+	case s.Known():
 		state.Sessions[s.Rank] = mountstate.SessionOpen
-	case s.State == Opening:
+	case s.row().Link:
 		state.Sessions[s.Rank] = mountstate.SessionRequested
 	default:
 		state.Sessions[s.Rank] = mountstate.NoSession
@@ -124,13 +104,13 @@ func (s *Session) Handle(o *op.Op, m wire.Message) {
 		if !s.set.Closing && s.Rank > 0 {
 			s.leave(o)
 		}
-		s.State, s.Known = None, false
+		s.on(sessiontable.OnClosed)
 		s.save()
 		s.Changed.Wake()
 	case *wire.Evicted:
 		s.env.Log.Error().Int32("rank", int32(s.Rank)).Str("reason", m.Reason).Stringer("instance", s.set.Instance).
 			Msg("this client was evicted: it starts anew")
-		s.evicted = true
+		s.on(sessiontable.OnEvicted)
 		s.Changed.Wake()
 	default:
 		s.set.Cache.Message(o, s, m)
@@ -152,7 +132,10 @@ func (s *Session) concernsFewInodes(m wire.Message) bool {
 }
 
 func (s *Session) onOpened(o *op.Op, m *wire.SessionOpened) {
-	s.Holder, s.Known, s.previous, s.State = m.RankInstance, true, wire.Instance{}, Open
+	if !s.on(sessiontable.OnOpened) {
+		return
+	}
+	s.Holder, s.previous = m.RankInstance, wire.Instance{}
 	s.save()
 	s.Validity, s.renewed = int64(m.ValidityMs)*int64(time.Millisecond), s.openSent
 	s.extend(s.openSent, m.Wall)
@@ -168,11 +151,14 @@ func (s *Session) onReconnected(o *op.Op, m *wire.Reconnected) {
 	if !m.Known {
 		s.env.Log.Warn().Int32("rank", int32(s.Rank)).Stringer("with", m.RankInstance).
 			Msg("the rank does not know this session any more")
-		s.evicted = true
+		s.on(sessiontable.OnEvicted)
 		s.Changed.Wake()
 		return
 	}
-	s.Holder, s.State, s.renewed = m.RankInstance, Open, 0
+	if !s.on(sessiontable.OnReconnected) {
+		return
+	}
+	s.Holder, s.renewed = m.RankInstance, 0
 	s.Renew()
 	s.resend(o, wire.ReqRetry)
 	s.set.Cache.Reconnected(s)
@@ -198,7 +184,7 @@ const patience = 18
 // missedStop ends the session with a rank that has stopped without closing it. After a long silence the
 // rank may have evicted the client instead, and nothing that is in flight may count as durable.
 func (s *Session) missedStop(o *op.Op) {
-	if s.Known && s.Validity != 0 && s.env.Now() > s.Valid+patience*s.Validity {
+	if s.Known() && s.Validity != 0 && s.env.Now() > s.Valid+patience*s.Validity {
 		s.set.Cache.Evicted(o, true)
 	}
 	s.leave(o)
@@ -207,10 +193,11 @@ func (s *Session) missedStop(o *op.Op) {
 // leave ends the session with a rank that has stopped for good. That rank owned nothing any more, and
 // its last journal entry came after all requests of the session: what it has answered is durable.
 func (s *Session) leave(o *op.Op) {
-	if !s.Known && len(s.kept)+len(s.reads) == 0 {
+	if !s.Known() && len(s.kept)+len(s.reads) == 0 {
 		return
 	}
-	s.Known, s.State, s.Valid, s.releases = false, None, 0, nil
+	s.on(sessiontable.OnClosed)
+	s.Valid, s.releases = 0, nil
 	s.save()
 	var unanswered []*Call
 	for _, e := range slices.Clone(s.kept) {

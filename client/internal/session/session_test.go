@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -43,14 +44,14 @@ type emptyCache struct{ Cache }
 func (emptyCache) Opened(*Session, *wire.SessionOpened) {}
 func (emptyCache) Wake(bool)                            {}
 
-func newSession(state State) (*Session, *recordingLink) {
+func newSession(state sessiontable.ClientState) (*Session, *recordingLink) {
 	env, link := op.NewEnv(zerolog.Nop(), func() int64 { return 0 }), &recordingLink{}
-	return &Session{Rank: 1, State: state, set: &Set{Env: env, Cache: emptyCache{}}, env: env, link: link}, link
+	return &Session{Rank: 1, state: state, set: &Set{Env: env, Cache: emptyCache{}}, env: env, link: link}, link
 }
 
 // An export can begin a session just before Close, which would then wait for its end in vain.
 func TestSessionThatOpensDuringCloseIsClosed(t *testing.T) {
-	s, link := newSession(Opening)
+	s, link := newSession(sessiontable.ClientOpening)
 	s.set.Closing = true
 	s.onOpened(nil, &wire.SessionOpened{})
 	s.Flush()
@@ -65,7 +66,7 @@ func TestConditionalUnlinkIsNeverSentAsUnlink(t *testing.T) {
 	for flags, want := range map[wire.ReqFlags]wire.Op{
 		0: wire.OpUnlinkUnused, wire.ReqRetry: wire.OpUnlinkUnused, wire.ReqReplay: wire.OpUnlink,
 	} {
-		s, link := newSession(Open)
+		s, link := newSession(sessiontable.ClientOpen)
 		s.resendRequest(r, flags)
 		s.Flush()
 		if got := link.sent[0].(*wire.Request).Op; got != want || r.Op != wire.OpUnlink {
@@ -77,7 +78,7 @@ func TestConditionalUnlinkIsNeverSentAsUnlink(t *testing.T) {
 // A safe watermark covers all lower tids, so none of them may reach the rank after a higher one.
 func TestConcurrentSendersKeepTidsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, link := newSession(Open)
+		s, link := newSession(sessiontable.ClientOpen)
 		for range 8 {
 			go func() {
 				for range 100 {

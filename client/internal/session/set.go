@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -205,7 +206,8 @@ func (t *Set) Restart(inherit bool) {
 		case t.Reclaim == nil || s.previous == wire.Instance{}: // else its rank still owes the answer about that one
 			s.previous = t.Instance
 		}
-		s.Known, s.State, s.evicted, s.Valid, s.renewed, s.releases = false, None, false, 0, 0, nil
+		s.on(sessiontable.OnRestart)
+		s.Valid, s.renewed, s.releases = 0, 0, nil
 		s.LinkGen++
 		clear(s.renewals)
 	}

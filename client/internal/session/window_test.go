@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -44,7 +45,7 @@ func TestAFloodKeepsTheRankBusyAndItsQueueShort(t *testing.T) {
 
 func TestOnlyASharedSessionHasAWindow(t *testing.T) {
 	for lister, want := range map[uint32]int{1001: maxUnsafeAsync, 1002: firstWindow} {
-		s, _ := newSession(Open)
+		s, _ := newSession(sessiontable.ClientOpen)
 		s.reads = map[wire.Tid]*Call{}
 		s.Start(&Call{Req: &wire.Request{Op: wire.OpLookup, UID: lister, PID: 1}})
 		started := 0

@@ -78,7 +78,7 @@ func (m *Mount) sync(ctx context.Context) error {
 func (m *Mount) resumable() error {
 	for _, s := range m.Sessions.All() {
 		switch _, holder, state := m.Sessions.Net.Rank(s.Rank); {
-		case !s.Known:
+		case !s.Known():
 		case !s.IsOpen() || !s.Usable() || state != clustermap.RankActive || holder != s.Holder:
 			return fmt.Errorf("rank %d is not active or does not answer", s.Rank)
 		case !s.Understands(wire.TSessionResume):

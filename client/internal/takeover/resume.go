@@ -220,8 +220,7 @@ func (r *Resumption) settleRequests() {
 func (r *Resumption) continueSessions(o *op.Op, unlocks []*mountstate.Lock) {
 	for _, s := range r.Sessions.All() {
 		if !r.of(s).known() {
-			s.State = session.None // the next link opens a session
-			s.Changed.Wake()
+			s.Unlink() // the next link opens a session
 			continue
 		}
 		for _, m := range r.of(s).held {
