@@ -494,8 +494,8 @@ func TestAutocloseEvictsAfterTwentyValidities(t *testing.T) {
 }
 
 // A stale client that alone has a file to write keeps what it buffers for as long as nobody asks:
-// no REVOKE is sent that nobody would answer. Coming back, it goes on; when somebody asks, the
-// ladder runs from then.
+// no REVOKE is sent that nobody would answer. Coming back, it goes on; when somebody asks, it
+// has been silent for long enough to be fenced at once (K6).
 func TestAStaleWriterIsLeftAloneUntilSomebodyAsks(t *testing.T) {
 	for _, asked := range []bool{false, true} {
 		t.Run(fmt.Sprint("asked=", asked), func(t *testing.T) {
@@ -523,7 +523,7 @@ func TestAStaleWriterIsLeftAloneUntilSomebodyAsks(t *testing.T) {
 			for c2.reply[tid] == nil && w.now < start+60e9 {
 				w.pass(1e8)
 			}
-			if took := w.now - start; took < w.r.sessions.Times.Revoke || took > w.r.sessions.Times.Revoke+2e8 || w.fenced[c1.inst] == 0 {
+			if took := w.now - start; took > 2e8 || w.fenced[c1.inst] == 0 {
 				t.Fatalf("c2 waited %d ms", took/1e6)
 			}
 		})

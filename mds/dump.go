@@ -65,7 +65,7 @@ func (r *Rank) DumpAbsent() (out []SessionInfo) {
 	for _, a := range r.sessions.Absences.Standing() {
 		if r.sessions.Find(a.Instance.Nonce) == nil {
 			out = append(out, SessionInfo{Client: a.Instance.String(), Key: fmt.Sprintf("%x", a.Instance.Nonce), Host: a.Mount,
-				State: "absent", RenewSec: r.env.Wall.Sec - a.Awaited + r.sessions.Times.Autoclose()/1e9})
+				State: "absent", RenewSec: r.sessions.Absences.SilentSec(a)})
 		}
 	}
 	return out

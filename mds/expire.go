@@ -80,6 +80,7 @@ func (r *Rank) stop() {
 func (r *Rank) tables() *record.Tables {
 	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.txns.Records()}
 	t.Parts = append(t.Parts, r.sessions.Absences.Row())
+	t.Parts = append(t.Parts, r.sessions.Marks.HeadRows()...)
 	t.Parts = append(t.Parts, r.audit.HeadRows()...)
 	t.Sessions = r.sessions.Records()
 	t.Owing = append(r.stats.Pending(), r.caps.Sizes.Uncertain()...)

@@ -289,14 +289,14 @@ func TestSilentHolderIsFencedForWhoPolls(t *testing.T) {
 	w.lock("dead", w.order[0], 0, 1, wire.LockWrite, false)
 	w.order[0].mute, w.order[0].deaf = true, true
 	for n := 0; ; n++ {
-		rep := w.order[1].call(wire.Request{Op: wire.OpSetlk, Ino: w.inos[0], Lock: wire.FileLock{Type: wire.LockRead, Owner: 1, End: 9}})
-		if rep.Errno == 0 {
+		tid := w.order[1].request(wire.Request{Op: wire.OpSetlk, Ino: w.inos[0], Lock: wire.FileLock{Type: wire.LockRead, Owner: 1, End: 9}})
+		w.pass(1e9)
+		if w.order[1].reply[tid].Errno == 0 {
 			break
 		}
-		if n > 40 {
+		if n > 20 {
 			t.Fatalf("refused for %d s", n)
 		}
-		w.pass(1e9)
 	}
 	if len(w.blocks) != 1 {
 		t.Fatal("granted without a fence")

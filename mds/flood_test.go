@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
@@ -87,7 +88,10 @@ func TestParkedRequestsAreLimitedAndResumeInSeveralSteps(t *testing.T) {
 	file := b.create(dir, "f")
 	w.rk.rest()
 	woken := w.r.sessions.Get(uint64(a.key))
-	w.r.sessions.BeginQuiet(w.r.sessions.Get(uint64(b.key)), w.now-w.r.sessions.Times.Silence()+1e9, 0)
+	doubted := w.r.sessions.Add(wire.Instance{Nonce: 999}, "gone", sessiontable.Reconnecting)
+	doubted.LastRenew = w.now - w.r.sessions.Times.Silence() + 1e9 // its quiet period is nearly over
+	w.r.sessions.Evict(doubted, "test")
+	w.r.sessions.Blocklisted(doubted.Instance, 1)
 	for range request.MaxParked + 1 {
 		a.inject(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: "missing"})
 	}

@@ -30,6 +30,9 @@ func (r *Rank) receive(ev *Event) {
 func (r *Rank) fromClient(ev *Event) {
 	id := uint64(ev.Session)
 	s := r.sessions.Get(id)
+	if s != nil {
+		r.sessions.Heard(s)
+	}
 	if s != nil && s.Backlogged && keepsOrder(ev.Msg) {
 		held := *ev
 		r.delegate.Hold(s, ev.Msg, func() { r.fromClient(&held) })

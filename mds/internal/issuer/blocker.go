@@ -46,7 +46,7 @@ func (r *Revokes) Blocker(client uint64, in *cache.Inode, dn *cache.Dentry) wait
 func (r *Revokes) Describe(stage Stage, v Revoke) waits.Blocker {
 	due, outcome, what := v.Since+r.deadlineNs(), "evicted", ""
 	if stage == Overdue {
-		due, outcome = r.silentAt(v), "taken back"
+		due, outcome = r.Sessions.ForgetsAt(v.Session), "taken back"
 	}
 	b := waits.Blocker{Kind: "client", SinceMs: (r.Env.Now - v.Since) / 1e6, DeadlineMs: max(1, (due-r.Env.Now)/1e6)}
 	if v.Cap != nil {
@@ -73,7 +73,7 @@ func (r *Revokes) onClient(b waits.Blocker, s *sessions.Session, what string) wa
 		b.Kind = "monitors"
 		b.Text = fmt.Sprintf("the monitors to fence %s, which is being evicted: %s", who, s.EvictReason())
 	case sessions.Dead:
-		b.DeadlineMs = max(1, (r.silentAt(Revoke{Session: s})-r.Env.Now)/1e6)
+		b.DeadlineMs = max(1, (r.Sessions.ForgetsAt(s)-r.Env.Now)/1e6)
 		b.Text = fmt.Sprintf("what %s cached, which was evicted, to be forgotten by its kernel in %d ms", who, b.DeadlineMs)
 	default:
 		b.Text = who + " to give back " + what

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -39,10 +40,20 @@ type transport struct{ sessions.Host }
 func (transport) Blocklist(wire.Instance, string) {}
 func (transport) Hangup(uint64)                   {}
 
+// noLocks stands for the file locks of sessions that have none.
+type noLocks struct{}
+
+func (noLocks) Delays(*sessions.Session) bool                      { return false }
+func (noLocks) KeepPlaces(*sessions.Session, []wire.Tid)           {}
+func (noLocks) Resumed(*sessions.Session)                          {}
+func (noLocks) LockedBy(*sessions.Session, int) ([]wire.Ino, bool) { return nil, false }
+func (noLocks) DropAll(*sessions.Session, journal.Pos)             {}
+
 // open returns a fixture whose client has opened a file. R is 100 s, and silence takes 202 s.
 func open(want caps.Bits) *fixture {
 	f := &fixture{Fixture: ranktest.New(0)}
 	f.Host, f.Caps.Host, f.Sessions.Host = f.Caps.Host, f, transport{}
+	f.Sessions.Caps, f.Sessions.Locks = f.Caps, noLocks{}
 	f.Sessions.Times = sessions.Times{Validity: 150 * second, Revoke: 100 * second}
 	f.file, f.client = f.Add(f.Root, "f", record.ModeReg), f.Client(1)
 	f.Caps.Stat(f.file, f.client, wire.MaskAll, want)
@@ -71,11 +82,11 @@ func TestEveryRevokeEnds(t *testing.T) {
 		pgDownUntil, storesUntil      int64
 	}{
 		"repeat@50 free@50":                         {writer: true, answers: true},
-		"repeat@50 free@205":                        {},
-		"repeat@50 evict@100":                       {writer: true}, // only the fence ends it
-		"repeat@50 evict@100 free@305":              {renews: true},
-		"repeat@50 repeat@150 evict@200 free@405":   {renews: true, lags: true},
-		"repeat@50 evict@550 free@752":              {renews: true, pgDownUntil: 500},
+		"repeat@50 free@202":                        {},
+		"repeat@50 evict@100":                       {writer: true},
+		"repeat@50 evict@100 free@302":              {renews: true},
+		"repeat@50 repeat@150 evict@200 free@402":   {renews: true, lags: true},
+		"repeat@50 evict@547 free@749":              {renews: true, pgDownUntil: 500},
 		"repeat@50 repeat@150 repeat@250 evict@300": {writer: true, renews: true, storesUntil: 200},
 	} {
 		f := open(map[bool]caps.Bits{true: caps.FileWr}[c.writer])
@@ -96,6 +107,7 @@ func TestEveryRevokeEnds(t *testing.T) {
 				f.Env.OSDMap = nil
 			}
 			f.Env.Timers.Tick(f.Env.Now)
+			f.Sessions.Tick()
 			f.Caps.Tick()
 			if f.Caps.Stats().Repeats > repeats {
 				log = append(log, fmt.Sprint("repeat@", at))
@@ -109,6 +121,10 @@ func TestEveryRevokeEnds(t *testing.T) {
 			}
 			if alive && !f.client.Alive() {
 				log = append(log, fmt.Sprint("evict@", at))
+				if c.writer {
+					break // only the fence ends it
+				}
+				f.Sessions.Blocklisted(f.client.Instance, 1)
 			}
 			f.Flush()
 			if reply() != nil {

@@ -75,13 +75,29 @@ func (r *Revokes) add(s Stage, v Revoke) {
 
 func (r *Revokes) addCap(s *sessions.Session, rec *caps.Record) {
 	v := Revoke{Session: s, Cap: rec, Since: rec.RevokedAt}
-	if !s.Alive() || s.State() == sessions.Stale && r.Env.Now >= r.silentAt(v) {
+	if v.needsFence() {
+		r.Sessions.Want(s)
+	}
+	if !s.Alive() || !s.MayCache() {
 		r.add(Overdue, v)
-		r.checkAt(r.silentAt(v))
+		r.checkAt(r.Env.Now)
 	}
 	if s.Alive() {
 		r.add(Sent, v)
 	}
+}
+
+// skipToOverdue has the next tick settle the revokes of a session that caches nothing any more.
+func (r *Revokes) skipToOverdue(s *sessions.Session) {
+	for _, list := range r.stages[:Overdue] {
+		r.Env.Work(len(list) / 8)
+		for _, v := range list {
+			if v.Session == s && v.Cap != nil && r.pending(v) {
+				r.add(Overdue, v)
+			}
+		}
+	}
+	r.checkAt(r.Env.Now)
 }
 
 func (r *Revokes) answer(rec *caps.Record, seq uint32, retained caps.Bits) {
@@ -91,8 +107,7 @@ func (r *Revokes) answer(rec *caps.Record, seq uint32, retained caps.Bits) {
 	}
 }
 
-func (r *Revokes) deadlineNs() int64       { return r.Sessions.Times.Revoke }
-func (r *Revokes) silentAt(v Revoke) int64 { return v.Session.LastRenew + r.Sessions.Times.Silence() }
+func (r *Revokes) deadlineNs() int64 { return r.Sessions.Times.Revoke }
 
 func (r *Revokes) pending(v Revoke) bool {
 	if v.Lease != nil {
@@ -140,7 +155,7 @@ func (r *Revokes) tick() {
 	for _, v := range r.stages[Overdue] {
 		if r.pending(v) && !r.endOverdue(&v) {
 			keep = append(keep, v)
-			r.checkAt(min(max(r.silentAt(v), r.Env.Now+r.deadlineNs()/20), r.Env.Now+r.deadlineNs()/4))
+			r.checkAt(r.Env.Now + r.deadlineNs()/4)
 		}
 	}
 	r.stages[Overdue] = keep
@@ -262,8 +277,10 @@ func (r *Revokes) endOverdue(v *Revoke) bool {
 		}
 	case v.needsFence() && now >= v.Since+r.deadlineNs(): // the revoke was widened since
 		r.Sessions.Evict(s, reasonNoAnswer)
+	case v.needsFence():
+		r.Sessions.Want(s)
 	}
-	if now < r.silentAt(*v) {
+	if s.MayCache() {
 		return false
 	}
 	if v.Lease != nil {

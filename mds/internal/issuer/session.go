@@ -49,6 +49,18 @@ func (c *Caps) SetStale(s *sessions.Session, stale bool) {
 	})
 }
 
+// Silenced ends the leases of a session whose host caches nothing any more, and the waits for its read caps.
+func (c *Caps) Silenced(s *sessions.Session) {
+	c.Revokes.skipToOverdue(s)
+	c.Sessions.Queue(s, func(turn env.Turn) bool {
+		done := func() bool { return s.Leases.Len() == 0 || s.MayCache() } // it may return, and get new ones
+		for !done() && turn.Next() {
+			c.Leases.Drop(s.Leases.First())
+		}
+		return done()
+	})
+}
+
 // Resend tells a session that was stale what it still holds.
 func (c *Caps) Resend(s *sessions.Session) {
 	c.each(s, func(in *cache.Inode, rec *caps.Record) {

@@ -32,7 +32,7 @@ type delegation struct {
 	ticket   uint64
 	until    int64
 	recalled bool
-	wantedAt int64 // by another client; 0: not yet
+	wanted   bool  // by another client
 	answerBy int64 // non-blocking requests wait until then; 0: there has been none
 	returned waits.List
 }
@@ -134,8 +134,8 @@ func (x *Service) awaitReturn(q *request.Request) errno.Code {
 		d.returned.Wait(q.Waker())
 		return q.Park(waitReturn)
 	}
-	d.wantedAt = cmp.Or(d.wantedAt, x.Env.Now, 1)
-	x.Sessions.CheckAt(x.Env.Now + x.Sessions.Times.Revoke) // the holder may be stale
+	d.wanted = true
+	x.Sessions.Review(d.session)
 	if q.Op == wire.OpSetlk && q.Lock.Flock {
 		// As at any conflict, the owner's old flock goes first. Only the split of a range could fail.
 		granted, _ := table(q.In).Unlock(q.Lock, q.Session.ID())

@@ -52,7 +52,7 @@ func TestOnlyTheHoldersReturnOfThisDelegationCounts(t *testing.T) {
 	f.locks.OnReturn(f.b, &wire.LocksReturn{Ino: f.file.Ino(), Ticket: ticket})
 	f.locks.OnReturn(f.a, &wire.LocksReturn{Ino: f.file.Ino(), Ticket: ticket - 1})
 	f.Settle()
-	if reply() != nil || f.locks.WantedSince(f.a) == 0 {
+	if reply() != nil || !f.locks.Delays(f.a) {
 		t.Fatalf("the request does not wait for the holder: %+v", reply())
 	}
 	f.locks.OnReturn(f.a, &wire.LocksReturn{Ino: f.file.Ino(), Ticket: ticket})

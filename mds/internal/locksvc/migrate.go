@@ -18,7 +18,7 @@ import (
 // the export ends. A waiter is redirected like any request, and finds its place kept by its ticket.
 
 // Freeze stops the tables of a subtree's inodes, and asks their clients to declare the locks to the
-// importer. It returns those clients, or false if one is being fenced.
+// importer. It returns those clients, or false if one is being fenced or has to be.
 func (x *Service) Freeze(root wire.Ino, attempt uint64, to wire.Rank, inodes []*cache.Inode) (clients []uint64, ok bool) {
 	var files []*cache.Inode
 	byClient := map[uint64][]wire.Ino{}
@@ -27,7 +27,11 @@ func (x *Service) Freeze(root wire.Ino, attempt uint64, to wire.Rank, inodes []*
 			files = append(files, in)
 			for _, id := range t.Clients() {
 				byClient[id] = append(byClient[id], in.Ino())
-				if !x.Sessions.Get(id).Alive() {
+				s := x.Sessions.Get(id)
+				if s.Missing() { // it would not declare its locks
+					x.Sessions.Want(s)
+				}
+				if !s.Alive() || s.Missing() {
 					return nil, false
 				}
 			}

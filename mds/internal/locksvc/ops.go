@@ -67,7 +67,6 @@ func (x setlk) Apply(q *request.Request) errno.Code {
 		x.delegate(q, rep)
 		return q.Reply(rep)
 	case filelock.Conflict:
-		t.Holders(q.Lock, client, x.noteRefusal)
 		return errno.EAGAIN
 	case filelock.Full:
 		return errno.ENOLCK
@@ -90,15 +89,6 @@ func (x setlk) Apply(q *request.Request) errno.Code {
 func (x setlk) Abort(q *request.Request) {
 	if w := x.waiters[q.ID()]; w != nil {
 		x.withdraw(w)
-	}
-}
-
-// noteRefusal counts a client that polls a stale session's lock as waiting for it.
-func (x *Service) noteRefusal(holder uint64) {
-	s := x.Sessions.Get(holder)
-	if s != nil && s.State() == sessions.Stale && x.client(s).refusedAt <= s.LastRenew {
-		x.client(s).refusedAt = x.Env.Now
-		x.Sessions.CheckAt(x.Env.Now + x.Sessions.Times.Revoke)
 	}
 }
 

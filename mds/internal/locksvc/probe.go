@@ -12,7 +12,7 @@ import (
 // close() returns before the rank hears that its locks are gone. So before the rank refuses a
 // request because of a lock, or reports one, it probes the holders' mounts, which send the
 // unlocks that they owe and then acknowledge. One round is enough: a lock that is granted
-// meanwhile was held during the request.
+// meanwhile was held during the request. A missing holder is evicted instead, and its fence is the answer.
 
 // probeLimitNs is how long a request waits for a silent mount. That mount is not probed again
 // until it has answered.
@@ -38,13 +38,8 @@ func (x *Service) probeHolders(q *request.Request) bool {
 	p, all := request.State[probe](q), &x.probes
 	if p.until == 0 {
 		table(q.In).Holders(q.Lock, q.Session.ID(), func(id uint64) {
-			s := x.Sessions.Get(id)
-			if s == nil || s == q.Session || s.State() != sessions.Open || s.Features&wire.ClientLockProbe == 0 {
-				return
-			}
-			if c := x.client(s); !c.probeOverdue && !slices.Contains(p.silent, c) {
-				p.silent = append(p.silent, c)
-				x.Sessions.Send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: all.first + uint64(len(all.rounds))})
+			if s := x.Sessions.Get(id); s != nil && s != q.Session {
+				x.probe(p, s, q.Ino)
 			}
 		})
 	}
@@ -59,17 +54,45 @@ func (x *Service) probeHolders(q *request.Request) bool {
 	return true
 }
 
+// probe adds the holder of a lock to the next round, if it can be expected to answer.
+func (x *Service) probe(p *probe, s *sessions.Session, ino wire.Ino) {
+	switch c, all := x.client(s), &x.probes; {
+	case slices.Contains(p.silent, c):
+	case s.Missing():
+		p.silent = append(p.silent, c)
+		x.Sessions.Want(s)
+	case s.State() == sessions.Open && s.Features&wire.ClientLockProbe != 0 && !c.probeOverdue:
+		p.silent = append(p.silent, c)
+		x.Sessions.Send(s, 0, 0, &wire.LockProbe{Ino: ino, Seq: all.first + uint64(len(all.rounds))})
+	}
+}
+
+// endProbesAfterJobs answers for a session once its locks have been dropped. c may be nil.
+func (x *Service) endProbesAfterJobs(s *sessions.Session, c *client) {
+	if c == nil || len(x.probes.rounds) == 0 {
+		return
+	}
+	x.Sessions.Then(s, func() {
+		for _, p := range x.probes.rounds {
+			p.answer(c)
+		}
+	})
+}
+
+func (p *probe) answer(c *client) {
+	if i := slices.Index(p.silent, c); i >= 0 {
+		if p.silent = slices.Delete(p.silent, i, i+1); len(p.silent) == 0 {
+			p.wake()
+		}
+	}
+}
+
 // OnProbeAck takes a mount's answer.
 func (x *Service) OnProbeAck(s *sessions.Session, seq uint64) {
 	c := x.client(s)
 	c.probeOverdue = false
 	if n := seq - x.probes.first; n < uint64(len(x.probes.rounds)) {
-		p := x.probes.rounds[n]
-		if i := slices.Index(p.silent, c); i >= 0 {
-			if p.silent = slices.Delete(p.silent, i, i+1); len(p.silent) == 0 {
-				p.wake()
-			}
-		}
+		x.probes.rounds[n].answer(c)
 		x.expireProbes()
 	}
 }

@@ -63,7 +63,6 @@ type client struct {
 	claims       []claim
 	incoming     map[wire.Ino]*incoming
 	leaving      []*wire.LocksLeave // of exports that may still be running
-	refusedAt    int64              // when one of its locks first made a request fail while it was stale
 	probeOverdue bool
 	delegations  []*delegation
 }
@@ -153,6 +152,7 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 			w.Finish()
 		}
 	}
+	x.reviewMissing(in)
 	if f := in.File(); f.Locks.Empty() {
 		last := len(x.files) - 1
 		x.files[last].File().LockIndex, x.files[f.LockIndex] = f.LockIndex, x.files[last]
@@ -167,6 +167,7 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 // them only when its close is durable at the given position.
 func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
 	x.DropClaims(s)
+	defer x.endProbesAfterJobs(s, x.clients[s])
 	delete(x.clients, s)
 	if x.Graph.Count(s.ID()) == 0 {
 		return
@@ -201,28 +202,4 @@ func (x *Service) LockedBy(s *sessions.Session, limit int) (files []wire.Ino, un
 	}
 	slices.Sort(files)
 	return files, arriving
-}
-
-// WantedSince returns since when others have needed a lock of a stale session, or 0.
-func (x *Service) WantedSince(s *sessions.Session) (since int64) {
-	if c := x.client(s); c.refusedAt > s.LastRenew {
-		since = c.refusedAt
-	}
-	for _, d := range x.client(s).delegations {
-		since = timer.Earliest(since, d.wantedAt)
-	}
-	if len(x.waiters) == 0 || x.Graph.Count(s.ID()) == 0 {
-		return since
-	}
-	for _, in := range x.contended() {
-		x.scan(in).Blocked(s.ID(), func(blocked *filelock.Waiter) bool {
-			w := x.waiters[blocked.Req]
-			if w == nil || w.Session == s {
-				return false
-			}
-			since = timer.Earliest(since, max(w.since, 1))
-			return true // the others came later
-		})
-	}
-	return since
 }

@@ -57,8 +57,8 @@ func (x *Service) enqueue(q *request.Request) errno.Code {
 	if !q.Lock.Flock {
 		x.Deadlocks.Schedule(x.Env.Now)
 	}
-	x.Sessions.CheckAt(x.Env.Now + x.Sessions.Times.Revoke) // the holder may be stale
-	q.Unpin()                                               // lets the file be exported
+	x.reviewMissing(q.In)
+	q.Unpin() // lets the file be exported
 	return q.Park(request.WaitFileLock)
 }
 

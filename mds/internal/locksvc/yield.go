@@ -67,6 +67,7 @@ func (x *Service) overtake(in *cache.Inode) (again bool) {
 		x.Env.Timers.Advance(&x.yields.due, w.yieldUntil)
 		return false
 	})
+	x.reviewMissing(in)
 	x.yields.rest += int64(cost) * yieldRestNs
 	if len(granted) > 0 {
 		x.changed(in, granted, 0)

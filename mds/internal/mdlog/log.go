@@ -53,9 +53,10 @@ type Log struct {
 	host  Host
 	store objio.Store
 
-	reader     *reader         // during replay
-	w          *journal.Writer // after replay
-	firstWrite journal.Pos     // where this incarnation began
+	reader     *reader             // during replay
+	w          *journal.Writer     // after replay
+	previous   journal.Incarnation // the last one that has opened the journal before
+	firstWrite journal.Pos         // where this incarnation began
 	durable    journal.Pos
 	waiters    []waiter
 

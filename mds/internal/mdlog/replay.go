@@ -162,8 +162,12 @@ func (l *Log) wipe(end journal.Pos, then func()) {
 	}
 }
 
+// PreviousWriter returns the last incarnation that has opened the journal before this one.
+func (l *Log) PreviousWriter() journal.Incarnation { return l.previous }
+
 func (l *Log) open(to Applier, old journal.Header, end journal.End) {
 	inc := max(l.cfg.Incarnation, old.Inc+1, end.Inc+1)
+	l.previous = max(old.Inc, end.Inc)
 	l.writeHeader(journal.Header{Expire: old.Expire, Inc: inc, Start: end.Pos, Durable: end.Pos}, func() {
 		l.w = journal.NewWriter(end.Mark, inc, journal.DefaultLimits)
 		l.start, l.firstWrite, l.durable = old.Expire.Pos, end.Pos, end.Pos

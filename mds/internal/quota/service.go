@@ -151,6 +151,9 @@ func (s *Service) sendRecalls(a *account) {
 		switch client := s.Sessions.Get(id); {
 		case client == nil || !client.Alive():
 			a.release(id, holding{})
+		case !client.MayCache(): // silent for long: it finds the recall ahead of its next renewal
+			s.Sessions.Send(client, 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Owner: a.owner, Seq: a.seq})
+			a.release(id, holding{})
 		case a.phase == recalling && s.Env.Now >= a.deadline:
 			s.Env.Warnf("%v has not returned its allowance of the quota of %v", client.Instance, a.dir)
 			a.release(id, holding{})

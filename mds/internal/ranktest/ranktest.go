@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -113,7 +114,7 @@ func (f *Fixture) SetRanks(n int) {
 
 // Client opens a session.
 func (f *Fixture) Client(id uint64) *sessions.Session {
-	return f.Sessions.Add(wire.Instance{Nonce: id}, "host:/mnt", sessions.Open)
+	return f.Sessions.Add(wire.Instance{Nonce: id}, "host:/mnt", sessiontable.Open)
 }
 
 // Send runs a request without completing any I/O. The result returns its reply, or nil.

@@ -38,7 +38,7 @@ func (r *Recovery) Hold(s *sessions.Session, m *wire.Request) {
 // because its client has seen these succeed.
 func (r *Recovery) keepResent(s *sessions.Session, m wire.Message) bool {
 	if r.inbox.reserve(s.ID(), m) == 0 {
-		r.evictSilent(s, "it resends more than a recovering rank can hold")
+		r.Sessions.Distrust(s, "it resends more than a recovering rank can hold")
 		return false
 	}
 	r.clients[s].resent = append(r.clients[s].resent, m)

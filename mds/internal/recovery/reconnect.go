@@ -17,14 +17,20 @@ import (
 // The window closes after this long without a reconnect, and lasts at most that long.
 const windowIdleNs, windowMaxNs = 3e9, 10e9
 
+// windowMarkedNs replaces windowIdleNs if other clients are back and only wait for those that were
+// marked as silent. These get a moment, since they may have been cut off from the old holder alone.
+const windowMarkedNs = 300e6
+
 // window is the time in which clients may reconnect.
 type window struct {
-	open              bool
-	rejoining         bool // all have declared, and their messages wait
-	began, lastAnswer int64
-	reclaimed         []*cache.Inode
-	opening           map[wire.Ino][]func() // searches that wait for a directory
-	timer             timer.Timer
+	open       bool
+	rejoining  bool // all have declared, and their messages wait
+	lastAnswer int64
+	attended   bool // a client that was not marked as silent has reconnected
+	idleNs     int64
+	reclaimed  []*cache.Inode
+	opening    map[wire.Ino][]func() // searches that wait for a directory
+	timer      timer.Timer
 
 	// Clients learn of the window from the FSMap, so their time runs only once that shows it.
 	announced   bool
@@ -50,24 +56,16 @@ type exported struct {
 
 func (r *Recovery) startReconnect() {
 	r.Host.Enter(clustermap.RankReconnect)
-	now := r.Env.Now
-	r.window = window{open: true, began: now, lastAnswer: now, opening: map[wire.Ino][]func(){}}
+	r.window = window{open: true, lastAnswer: r.Env.Now, idleNs: windowIdleNs, opening: map[wire.Ino][]func(){}}
+	r.Sessions.ExpectReconnects()
 	for _, s := range r.Sessions.All() {
-		r.clients[s], s.LastRenew, s.LastRequest = &client{}, now, now
-		// The previous holder may have delegated locks.
-		r.Sessions.BeginLockTerm(s)
+		r.clients[s] = &client{}
 		if r.Env.Blocklisted(s.Instance) { // the previous holder died before the eviction was complete
-			r.evictSilent(s, sessions.ReasonFenced)
+			r.Sessions.Evict(s, sessions.ReasonFenced)
 		}
 	}
 	r.drainInbox()
 	r.checkWindow()
-}
-
-// evictSilent evicts a session that may cache anything.
-func (r *Recovery) evictSilent(s *sessions.Session, why string) {
-	r.Sessions.Evict(s, why)
-	r.Sessions.BeginQuiet(s, r.window.began, r.Sessions.Times.Grace)
 }
 
 func reconnecting(s *sessions.Session) bool { return s != nil && s.State() == sessions.Reconnecting }
@@ -101,13 +99,14 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 		r.Sessions.Evict(s, sessions.ReasonFenced)
 		return
 	}
-	r.Sessions.EndLockTerm(s)
-	s.LastRenew, r.window.lastAnswer = r.Env.Now, r.Env.Now
+	r.window.lastAnswer = r.Env.Now
+	r.window.attended = r.window.attended || s.MayCache()
+	r.Sessions.Declaring(s, m.Last)
 	s.Done.Acknowledge(m.Oldest)
 	s.Features |= m.Features
 	c := r.clients[s]
 	c.lookups++ // keeps the window open while cached inodes are found at once
-	s.Declared, c.hasLocks = s.Declared || m.Last, c.hasLocks || len(m.Locks) > 0
+	c.hasLocks = c.hasLocks || len(m.Locks) > 0
 	r.Env.Work(len(m.Locks) + len(m.Caps))
 	for _, l := range m.Locks {
 		asked := r.Env.Now - int64(min(l.WaitedUs, 1<<40))*1000
@@ -120,7 +119,7 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 	for _, declared := range m.Caps {
 		r.declare(s, declared)
 	}
-	if s.Declared {
+	if s.Declared() {
 		r.readUncached(s)
 	}
 	c.lookups--
@@ -175,13 +174,14 @@ func (r *Recovery) Disconnected(id uint64) {
 	r.inbox.disconnected(id)
 	s := r.Sessions.Get(id)
 	if c := r.clients[s]; c != nil && reconnecting(s) && !r.window.rejoining {
-		*c, s.Declared = client{lookups: c.lookups, attempt: c.attempt + 1}, false
+		*c = client{lookups: c.lookups, attempt: c.attempt + 1}
+		r.Sessions.Undeclare(s)
 		r.Locks.DropClaims(s)
 	}
 }
 
 func (r *Recovery) windowEnd() int64 {
-	return min(r.window.lastAnswer+windowIdleNs, r.window.announcedAt+min(r.Sessions.Times.Revoke, windowMaxNs))
+	return min(r.window.lastAnswer+r.window.idleNs, r.window.announcedAt+min(r.Sessions.Times.Revoke, windowMaxNs))
 }
 
 // Tick sends deferred grants, and evicts the sessions that have missed the window.
@@ -192,12 +192,14 @@ func (r *Recovery) Tick() {
 	}
 	for _, s := range r.Sessions.All() {
 		if undeclared(s) {
-			r.evictSilent(s, "it did not reconnect in time")
+			r.Sessions.Evict(s, "it did not reconnect in time")
 		}
 	}
 }
 
-func undeclared(s *sessions.Session) bool { return reconnecting(s) && !s.Declared }
+func undeclared(s *sessions.Session) bool { return reconnecting(s) && !s.Declared() }
+
+func expected(s *sessions.Session) bool { return undeclared(s) && s.MayCache() }
 
 // checkWindow goes on to rejoin once every session has declared all or has been fenced.
 func (r *Recovery) checkWindow() {
@@ -210,6 +212,10 @@ func (r *Recovery) checkWindow() {
 	if !r.window.announced {
 		r.window.announced = !r.Env.ShownInReplay()
 		r.window.announcedAt, r.window.lastAnswer = r.Env.Now, r.Env.Now
+	}
+	r.window.idleNs = windowIdleNs
+	if r.window.attended && !slices.ContainsFunc(r.Sessions.All(), expected) {
+		r.window.idleNs = windowMarkedNs
 	}
 	r.Env.Timers.Stop(&r.window.timer)
 	if slices.ContainsFunc(r.Sessions.All(), undeclared) {

@@ -51,7 +51,7 @@ func (others) KeepPlaces(*sessions.Session, []wire.Tid)      {}
 func (others) Hangup(uint64)                                 {}
 func (others) Restore()                                      {}
 func (others) DropAll(*sessions.Session, journal.Pos)        {}
-func (others) WantedSince(*sessions.Session) int64           { return 0 }
+func (others) Delays(*sessions.Session) bool                 { return false }
 func (others) MayWrite(*sessions.Session, *cache.Inode) bool { return true }
 func (others) WithinScope(_ *sessions.Session, done func(subtree.Place)) func(subtree.Place) {
 	return done

@@ -32,8 +32,7 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 		// One of two clients is wrong. The fence stops its writes, and the quiet period its cache.
 		r.Env.Errorf("session %v claims %v: %v", s.Instance, issued, err)
 		rec.Seize(caps.FileMask)
-		r.Sessions.BeginQuiet(s, r.Env.Now, 0)
-		r.Sessions.Evict(s, "what it says it holds others hold")
+		r.Sessions.Distrust(s, "what it says it holds others hold")
 		return false
 	}
 	rec.Wanted = c.Wanted & issuer.Issuable(in)

@@ -43,6 +43,9 @@ func (r *Recovery) apply(e *record.Entry, rec journal.Record) error {
 	if err := r.Sessions.Absences.Replay(e); err != nil {
 		return err
 	}
+	if err := r.Sessions.Marks.Replay(e, rec.Inc); err != nil {
+		return err
+	}
 	if r.ReplayAudit != nil {
 		if err := r.ReplayAudit(e); err != nil {
 			return err
@@ -88,6 +91,7 @@ func (r applier) Opened(empty bool) {
 	if len(r.Followed) > 0 {
 		r.Cache.MarkComplete()
 	}
+	r.Sessions.Marks.Adopt(r.Log.PreviousWriter())
 	r.Host.OpenJournal()
 	if r.FlushOnly {
 		r.Host.FinishTruncations(func() {

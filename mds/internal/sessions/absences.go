@@ -38,6 +38,11 @@ func (x *Absences) Standing() []*record.Absence {
 // Awaited reports whether a client that this rank has evicted is still expected back.
 func (x *Absences) Awaited() bool { return x.ledger.Awaits(x.t.Env.Wall.Sec) }
 
+// SilentSec returns the time since the last renewal of an evicted session.
+func (x *Absences) SilentSec(a *record.Absence) int64 {
+	return x.t.Env.Wall.Sec - a.Awaited + x.t.Times.Autoclose()/1e9
+}
+
 // commit applies and journals a change, which may be nil. While an entry is open, it goes with the next.
 func (x *Absences) commit(c *record.Claims) journal.Pos {
 	if c == nil {
@@ -171,7 +176,7 @@ func (x *Absences) End(s *Session) {
 	s.previous = wire.Instance{}
 	if a := x.ledger.InheritedBy(s.ID()); a != nil && x.t.Env.Active() {
 		x.commit(&record.Claims{Ended: []uint64{a.Instance.Nonce}})
-		x.t.CheckAt(x.t.Env.Now)
+		x.t.checkAt(x.t.Env.Now)
 	}
 }
 

@@ -1,13 +1,11 @@
 package sessions
 
 import (
-	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
@@ -22,17 +20,20 @@ const FencedCaps = caps.AnyWrite | caps.FileAppend | caps.FileRd | caps.FileLazy
 
 // Evict asks the monitors to fence a session. It keeps what it holds until they have.
 func (t *Table) Evict(s *Session, why string) {
-	if s.Ending() {
-		return
+	if !s.Ending() {
+		s.evictReason = why
+		t.on(s, sessiontable.OnEviction)
 	}
+}
+
+func (t *Table) askForFence(s *Session) {
+	why := s.evictReason
 	t.evictions++
 	t.Trace.Add(0, s, trace.Event{Kind: "evict", What: why})
 	t.Env.Warnf("session %v (%s): evicted: %s", s.Instance, s.Host, why)
 	t.Send(s, 0, 0, &wire.Evicted{Reason: why})
-	s.unknownCaps = s.state == Reconnecting && !s.Declared
 	s.unrecovered = t.Env.State < clustermap.RankActive
 	s.untracked = t.Absences.untracked(s)
-	s.state, s.evictReason = Evicting, why
 	t.EachCap(s, func(rec *caps.Record) { rec.Stale = true })
 	t.Requests.Kill(s)
 	t.Host.Blocklist(s.Instance, why+" ("+s.Mount()+")")
@@ -61,7 +62,7 @@ func (t *Table) Evictions() uint64 { return t.evictions }
 func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 	t.Store.RaiseBarrier(epoch)
 	s := t.byID[instance.Nonce]
-	if s == nil || s.Instance != instance || s.state != Evicting && (!s.Alive() || s.resume == nil) {
+	if s == nil || s.Instance != instance || s.State() != Evicting && (!s.Alive() || s.resume == nil) {
 		return
 	}
 	t.Env.Work(len(t.order))
@@ -74,101 +75,73 @@ func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 		t.shedAndResume(s)
 		return
 	}
-	s.lockTerm.fence = cmp.Or(s.lockTerm.fence, epoch)
-	s.lockTerm.fenced = true
-	t.releaseAfterTerm(s)
+	if t.on(s, sessiontable.OnFence) {
+		s.fence = epoch
+		t.advance(s)
+	}
 }
 
-// release gives the write caps and file locks of a fenced session to others.
-func (t *Table) release(s *Session, epoch wire.Epoch) {
-	t.Absences.begin(s, epoch)
-	if s.Caps.Len() > env.TurnWork || s.mayCache() {
+// BeginLockTerm notes that s may have got a delegation of file locks now, or may yet get one from the rank's
+// previous holder. A host that is cut off hears of no fence, so its eviction frees nothing before the
+// term is over, whatever has caused it (K4).
+func (t *Table) BeginLockTerm(s *Session) {
+	s.termEnd = max(t.Env.Now, t.FormerLeaseEnd) + sessiontable.WithDrift(wire.LockTermNs)
+}
+
+// endLockTerm notes that the client has dropped its delegations, to reconnect or to open a new session.
+func (t *Table) endLockTerm(s *Session) {
+	s.termEnd = 0
+	t.arm(s)
+}
+
+// recordAbsence journals what the client of a fenced session may reclaim.
+func (t *Table) recordAbsence(s *Session) {
+	t.Absences.begin(s, s.fence)
+	if s.Caps.Len() > env.TurnWork || s.holdsCache() {
 		// The close is journaled later, because a successor must wait for this kernel too. It will
 		// refuse a reconnect, since its maps have the fence.
-		t.fence(s, 0)
+		t.on(s, sessiontable.OnDurable)
 		return
 	}
-	pos := t.journalClose(s)
-	t.Log.WhenDurable(pos, func() { t.fence(s, pos) })
+	s.closedAt = t.journalClose(s)
+	t.Log.WhenDurable(s.closedAt, func() { t.on(s, sessiontable.OnDurable) })
 }
 
-// mayCache reports whether the client's kernel may show something without asking.
-func (s *Session) mayCache() bool {
+// holdsCache reports whether s has something that a fence does not take back.
+func (s *Session) holdsCache() bool {
 	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 		if rec.Issued&^(FencedCaps|caps.Pin) != 0 {
 			return true
 		}
 	}
-	return s.Leases.Len() > 0 || s.unknownCaps || s.Borrows
+	return s.Leases.Len() > 0 || s.life.Caches == sessiontable.CachesAnything || s.Borrows
 }
 
-func (t *Table) fence(s *Session, closed journal.Pos) {
-	if s.state == Dead {
-		return
-	}
+// release gives the write caps and file locks of a fenced session to others.
+func (t *Table) release(s *Session) {
 	t.remove(s)
-	t.fenced, t.fencedByID[s.ID()] = append(t.fenced, s), s
-	t.Locks.DropAll(s, closed)
+	t.fenced = append(t.fenced, s)
+	t.fencedByID[s.ID()] = s
+	t.Locks.DropAll(s, s.closedAt)
 	t.Caps.Fence(s)
-	listed := closed == 0 || s.Busy() // the journal has it, or a segment head may come to list it
-	t.Then(s, func() {
-		if !s.mayCache() {
-			t.forgetFenced(s)
-			if listed {
-				t.journalClose(s)
-			}
-		}
-	})
-	t.CheckAt(s.LastRenew + t.Times.Silence())
+	t.forgetIfEmpty(s)
+	s.closedAt = 0 // if it is still there, a segment head may come to list it
 	t.retryOpens()
 }
 
-func (t *Table) forgetFenced(s *Session) {
-	t.fenced = slices.DeleteFunc(t.fenced, func(other *Session) bool { return other == s })
+// forgetIfEmpty ends a fenced session if its present jobs leave it nothing.
+func (t *Table) forgetIfEmpty(s *Session) {
+	t.Then(s, func() {
+		if s.Caps.Len() == 0 && !s.holdsCache() {
+			t.on(s, sessiontable.OnEmptied)
+		}
+	})
+}
+
+func (t *Table) forget(s *Session) {
+	t.fenced = withMember(t.fenced, s, false)
 	delete(t.fencedByID, s.ID())
-}
-
-// closeFenced closes the fenced sessions whose kernels have forgotten everything.
-func (t *Table) closeFenced() {
-	for _, s := range slices.Clone(t.fenced) {
-		due := s.LastRenew + t.Times.Silence()
-		if s.unknownCaps {
-			due = max(due, t.quietUntil)
-		}
-		if s.expired || !t.reached(due) {
-			continue
-		}
-		s.expired = true
-		t.Caps.DropAll(s)
-		t.Then(s, func() {
-			t.forgetFenced(s)
-			t.journalClose(s)
-		})
+	if s.closedAt == 0 {
+		t.journalClose(s)
 	}
-}
-
-// BeginQuiet forbids changes until s, whose caps are unknown, has forgotten them (section 6). Its
-// session was last renewed no later than grace after since.
-func (t *Table) BeginQuiet(s *Session, since, grace int64) {
-	t.quietFor = append(t.quietFor, s)
-	t.quietUntil = max(t.quietUntil, since+t.Times.Silence()+withDrift(grace))
-	t.CheckAt(t.quietUntil)
-}
-
-// Quiet reports whether changes are forbidden, and QuietUntil for how long.
-func (t *Table) Quiet() bool       { return t.Env.Now < t.quietUntil }
-func (t *Table) QuietUntil() int64 { return t.quietUntil }
-
-// AfterQuiet calls wake when the current quiet period ends.
-func (t *Table) AfterQuiet(wake func()) { t.afterQuiet = append(t.afterQuiet, wake) }
-
-func (t *Table) endQuiet() {
-	if t.quietUntil == 0 || !t.reached(t.quietUntil) {
-		return
-	}
-	for _, wake := range t.afterQuiet {
-		wake()
-	}
-	t.quietUntil, t.quietFor, t.afterQuiet = 0, nil, nil
-	t.Host.QuietEnded()
 }

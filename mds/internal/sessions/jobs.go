@@ -34,7 +34,7 @@ func (t *Table) runJobs(s *Session, turn env.Turn) (done bool) {
 	}
 	late := s.jobs.late
 	s.jobs = (jobs{})
-	if late && s.state == Dead {
+	if late && s.State() == Dead {
 		t.retryOpens() // its client's next session waits for this
 	}
 	return true

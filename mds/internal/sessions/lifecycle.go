@@ -3,6 +3,7 @@ package sessions
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,11 +25,10 @@ func (t *Table) Open(m OpenRequest) {
 		return
 	case s != nil: // the first reply was lost, and the client counts its validity from this request
 		s.Features = m.Features
-		if s.state != Open && s.state != Stale {
+		if !t.on(s, sessiontable.OnRenewal) {
 			return
 		}
 		s.LastRenew, s.LastRequest = t.Env.Now, t.Env.Now
-		t.setStale(s, false)
 	case m.ID == 0 || m.Instance.Nonce != m.ID:
 		t.Host.Refuse(m.ID, m.Tid, &wire.Evicted{Reason: "the session's key is not its instance's nonce"})
 		return
@@ -44,15 +44,15 @@ func (t *Table) Open(m OpenRequest) {
 }
 
 func (t *Table) create(m OpenRequest) {
-	s := t.Add(m.Instance, m.Host, Opening)
+	s := t.Add(m.Instance, m.Host, sessiontable.Opening)
 	s.Features = m.Features
 	t.Host.Identify(s, m.Identity)
 	t.inherit(s, m)
 	e := t.Updates.Begin()
 	e.Opened = append(e.Opened, s.Record())
 	t.Log.WhenDurable(t.Updates.Submit(e), func() {
-		if s.state == Opening {
-			s.state = Open
+		if s.State() == Opening {
+			t.on(s, sessiontable.OnDurable)
 			t.sendOpened(s, m.Tid)
 		}
 	})
@@ -69,14 +69,14 @@ func (t *Table) sendOpened(s *Session, tid uint64) {
 			m.Applied = append(m.Applied, wire.AppliedRequest{Tid: done.Tid, Ino: done.Ino})
 		}
 	}
-	t.Send(s, stamp, tid, m)
+	t.Send(s, max(stamp, s.unmarkedAt), tid, m)
 }
 
 // Activate serves the opens that arrived before the rank was active.
 func (t *Table) Activate() {
 	t.SendSafe()
 	t.retryOpens()
-	t.CheckAt(t.Env.Now)
+	t.checkAt(t.Env.Now)
 }
 
 func (t *Table) retryOpens() {
@@ -94,9 +94,6 @@ func (t *Table) Disconnected(id uint64) {
 	t.earlyOpens = slices.DeleteFunc(t.earlyOpens, func(m OpenRequest) bool { return m.ID == id })
 }
 
-// Reconnected opens a session that was reconnecting.
-func (t *Table) Reconnected(s *Session) { s.state = Open }
-
 // Renew extends a session. The reply names the renewal, because the client counts its validity from
 // when it sent that one.
 func (t *Table) Renew(s *Session, m *wire.Renew) {
@@ -107,40 +104,34 @@ func (t *Table) Renew(s *Session, m *wire.Renew) {
 	if m.Reclaimed {
 		t.Absences.End(s)
 	}
-	t.Send(s, 0, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: s.state == Stale, Wall: t.Env.Wall})
-	if s.state == Stale {
-		t.setStale(s, false)
+	stale := s.State() == Stale
+	t.on(s, sessiontable.OnRenewal)
+	t.Send(s, s.unmarkedAt, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: stale, Wall: t.Env.Wall})
+	if stale {
 		t.Caps.Resend(s)
 	}
 }
 
-func (t *Table) setStale(s *Session, stale bool) {
-	if stale == (s.state == Stale) && s.state != Opening {
-		return
-	}
-	s.state = Open
-	if stale {
-		s.state = Stale
-		t.Env.Infof("session %v (%s) is stale", s.Instance, s.Host)
-	}
-	t.Caps.SetStale(s, stale)
-}
-
 // Close ends a session whose client has flushed everything.
 func (t *Table) Close(s *Session, tid uint64) {
+	s.closeTid = tid
+	t.on(s, sessiontable.OnClose)
+}
+
+func (t *Table) close(s *Session) {
 	t.Requests.Kill(s)
 	t.Locks.DropAll(s, 0)
 	t.Absences.End(s)
-	s.state = Closing
 	t.Caps.DropAll(s)
-	t.Then(s, func() { t.completeClose(s, tid) })
+	t.Then(s, func() { t.completeClose(s) })
 }
 
-func (t *Table) completeClose(s *Session, tid uint64) {
+func (t *Table) completeClose(s *Session) {
 	pos := t.journalClose(s)
-	t.Send(s, pos, tid, &wire.SessionClosed{})
+	t.Send(s, pos, s.closeTid, &wire.SessionClosed{})
 	t.Log.WhenDurable(pos, func() {
 		t.Release() // SessionClosed leaves first
+		t.on(s, sessiontable.OnDurable)
 		t.remove(s)
 		t.Host.Hangup(s.ID())
 	})
@@ -152,50 +143,3 @@ func (t *Table) journalClose(s *Session) journal.Pos {
 	e.Closed = append(e.Closed, s.ID())
 	return t.Updates.Submit(e)
 }
-
-// Tick does what is due. A rank without sessions still gets a tick every second.
-func (t *Table) Tick() {
-	t.Env.Timers.Stop(&t.timer)
-	if t.Len() == 0 {
-		t.CheckAt(t.Env.Now + 1e9)
-	}
-	t.CheckAt(t.Env.Now + t.Times.Validity) // before a session that opens from here on can go stale
-	t.SendDelayed(t.Env.Now)
-	t.SendSafe()
-	t.expire()
-	for _, s := range slices.Clone(t.order) {
-		t.releaseAfterTerm(s)
-	}
-	t.closeFenced()
-	t.Absences.expire()
-	t.endQuiet()
-}
-
-// expire marks silent sessions stale and evicts them in the end.
-func (t *Table) expire() {
-	t.Env.Work(len(t.order))
-	for _, s := range t.order {
-		if s.state == Open && t.reached(s.LastRenew+withDrift(t.Times.Validity)) {
-			t.setStale(s, true)
-		}
-		if s.state != Stale {
-			continue
-		}
-		if t.reached(s.LastRenew + t.Times.Autoclose()) {
-			t.Evict(s, "it was not heard of for long")
-		} else if since := t.Locks.WantedSince(s); since != 0 && t.reached(since+t.Times.Revoke) {
-			t.Evict(s, "it is silent and others wait for its file locks") // only a fence frees them
-		}
-	}
-}
-
-// reached reports whether a deadline has passed. If not, it asks for a tick at that time.
-func (t *Table) reached(deadline int64) bool {
-	if deadline > t.Env.Now {
-		t.CheckAt(deadline)
-	}
-	return deadline <= t.Env.Now
-}
-
-// CheckAt has the sessions checked no later than the given time.
-func (t *Table) CheckAt(at int64) { t.Env.TickBy(&t.timer, at) }

@@ -13,11 +13,11 @@ import (
 type host struct {
 	sessions.Host
 	fence  []wire.Instance
-	wanted int64
+	delays bool
 }
 
 func (h *host) Blocklist(i wire.Instance, _ string)      { h.fence = append(h.fence, i) }
-func (h *host) WantedSince(*sessions.Session) int64      { return h.wanted }
+func (h *host) Delays(*sessions.Session) bool            { return h.delays }
 func (*host) DropAll(*sessions.Session, journal.Pos)     {}
 func (*host) Identify(*sessions.Session, *wire.Identity) {}
 func (*host) Resumed(*sessions.Session)                  {}
@@ -64,8 +64,8 @@ func TestOpenAndCloseWaitForTheJournal(t *testing.T) {
 }
 
 func TestSilentSessionIsEvictedSoonerIfItsLocksAreWanted(t *testing.T) {
-	for wanted, want := range map[int64]int64{0: 300, 12e9: 22} {
-		h := &host{wanted: wanted}
+	for delays, want := range map[bool]int64{false: 300, true: 20} {
+		h := &host{delays: delays}
 		f := newFixture(h)
 		s := f.Client(1)
 		stale := tickUntil(f, func() bool { return s.State() == sessions.Stale })

@@ -1,8 +1,7 @@
 package sessions
 
 import (
-	"slices"
-
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
@@ -25,38 +24,27 @@ func (m OpenRequest) previous() uint64 {
 func (t *Table) fencePrevious(m OpenRequest) bool {
 	if old := t.Get(m.previous()); old != nil && !old.Closed() {
 		t.Evict(old, "its client has opened a new session")
-		t.EndLockTerm(old)
+		t.endLockTerm(old)
 		return false
 	}
 	a := t.Absences.Of(m.previous())
 	return a == nil || t.Env.Blocklisted(a.Instance) || t.Env.OSDMap != nil && t.Env.OSDMap.Epoch >= t.Store.Barrier()
 }
 
-// voidPrevious ends the caps of the client's last session, and reports whether that is done.
+// voidPrevious ends the caps of the client's last session (K2), and reports whether that is done.
 func (t *Table) voidPrevious(m OpenRequest) bool {
 	old := t.Find(m.previous())
-	if old == nil || old.state != Dead {
+	if old == nil || old.State() != Dead {
 		return true
 	}
-	if !old.voided {
-		old.voided = true
-		t.Caps.Void(old)
-	}
+	t.on(old, sessiontable.OnReturn)
 	return !old.Busy()
 }
 
-// inherit ends the wait for the caches of the last session (K2), and gives its claims to s.
+// inherit gives the claims of the client's last session to s.
 func (t *Table) inherit(s *Session, m OpenRequest) {
-	if old := t.Find(m.previous()); old != nil && old.state == Dead {
-		t.quietFor = slices.DeleteFunc(t.quietFor, func(q *Session) bool { return q == old })
-		if t.Quiet() && len(t.quietFor) == 0 {
-			t.quietUntil = t.Env.Now
-			t.CheckAt(t.quietUntil)
-		}
-		if old.Caps.Len() == 0 {
-			old.LastRenew, old.unknownCaps = t.Env.Now-t.Times.Silence(), false
-			t.closeFenced()
-		}
+	if a := t.Absences.Of(m.previous()); a != nil {
+		t.excuseOutage(t.Env.Now - t.Absences.SilentSec(a)*1e9)
 	}
 	if m.previous() != 0 {
 		s.previous = m.Previous

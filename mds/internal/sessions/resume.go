@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -43,7 +44,10 @@ func (t *Table) completeResume(s *Session) {
 	m := s.resume
 	t.Env.Infof("session %v (%s) is resumed by %v (%s)", s.Instance, s.Host, m.Instance, m.Host)
 	s.resume, s.Instance, s.Host, s.Features = nil, m.Instance, m.Host, m.Features
-	t.setStale(s, false)
+	if s.State() == Opening { // the reply waits for the journal too
+		t.on(s, sessiontable.OnDurable)
+	}
+	t.on(s, sessiontable.OnRenewal)
 	reply := &wire.SessionResumed{Attempt: m.Attempt, Known: true}
 	inFlight := SetOf(m.InFlight)
 	for _, done := range s.Done.Records() {

@@ -1,8 +1,8 @@
 // Package sessions keeps a rank's clients: their life cycle, their completed requests and the output
 // to them (4.7).
 //
-//	Opening ───────▶ Open ◀──▶ Stale ──▶ Evicting ──▶ Dead, for a while still in Table.Fenced
-//	Reconnecting ──▶  └────────────────▶ Closing ───▶ Dead
+// Package sessiontable has the states and their moves. engine.go runs that table, and the other files
+// have its events and actions.
 package sessions
 
 import (
@@ -12,6 +12,8 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/base/chain"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/fairshare"
@@ -20,23 +22,21 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// State is where a session is in its life (4.7).
-type State uint8
+// State is where a session is in its life (4.7), as commands show it.
+type State = sessiontable.Shown
 
 const (
-	Opening      State = iota // its open is not durable yet
-	Open                      // renewed in time
-	Stale                     // not renewed within its validity
-	Evicting                  // being fenced; its messages are ignored
-	Closing                   // its close is not durable yet
-	Reconnecting              // known from the journal
-	Dead                      // closed or fenced
+	Opening      = sessiontable.ShownOpening   // its open is not durable yet
+	Open         = sessiontable.ShownOpen      // renewed in time
+	Stale        = sessiontable.ShownStale     // not renewed within its validity
+	Evicting     = sessiontable.ShownEvicting  // being fenced; its messages are ignored
+	Closing      = sessiontable.ShownClosing   // its close is not durable yet
+	Reconnecting = sessiontable.ShownReconnect // known from the journal
+	Dead         = sessiontable.ShownDead      // closed or fenced
 )
 
 // StateNames has the name of each State.
-var StateNames = [...]string{"opening", "open", "stale", "evicting", "closing", "reconnect", "dead"}
-
-func (s State) String() string { return StateNames[s] }
+var StateNames = sessiontable.ShownNames
 
 // Request is a request that waits.
 type Request interface{ RequestTid() wire.Tid }
@@ -61,25 +61,32 @@ type Session struct {
 	LastRenew, LastRequest int64
 	ClockSkewMs            int64 // as its last renewal said
 	Released               int   // counts the caps that it has released
-	Declared               bool  // its reconnect is complete
 	Borrows                bool  // it has a loan, and so may have caps without a record
 	Backlogged             bool  // its messages wait behind an asynchronous request
 
-	state       State
-	jobs        jobs
-	voided      bool // its caps have been ended for its client's next session
-	expired     bool // it is fenced, and its kernel has forgotten everything
+	life    sessiontable.Rank
+	jobs    jobs
+	warnAt  int64               // see RefuseExcess
+	resume  *wire.SessionResume // waits for the fence of Instance
+	blocked Blocked
+
+	heardAt    int64       // its last message
+	excusedAt  int64       // see Table.excuseOutage
+	wanted     bool        // see Table.Want
+	unmarkedAt journal.Pos // no renewal is acknowledged before the end of its mark is durable
+	termEnd    int64       // see Table.BeginLockTerm
+
 	evictReason string
-	warnAt      int64               // see RefuseExcess
-	resume      *wire.SessionResume // waits for the fence of Instance
-	unknownCaps bool                // evicted before it had declared them
-	unrecovered bool                // evicted during a failover: its locks and its last requests are not known
-	untracked   bool                // see Absences.untracked
+	fence       wire.Epoch  // of the map that has blocklisted the client
+	closedAt    journal.Pos // of the entry that has closed it; 0: the journal may list it
+	closeTid    uint64      // of its SessionClose
+	unrecovered bool        // evicted during a failover: its locks and its last requests are not known
+	untracked   bool        // see Absences.untracked
 	older       olderReclaim
 	previous    wire.Instance // its client's evicted session, while that is being reclaimed
-	lockTerm    lockTerm
-	blocked     Blocked
 }
+
+func (s *Session) row() *sessiontable.RankRow { return sessiontable.Ranks.Row(s.life) }
 
 // Blocked is a client's last report that an OSD does not answer it.
 type Blocked struct {
@@ -94,7 +101,7 @@ func (s *Session) Blocked() Blocked { return s.blocked }
 func (s *Session) NoteBlocked(osd wire.OSDID, now int64) { s.blocked = Blocked{osd, now} }
 
 // Internal returns a session for the rank's own requests. Nothing is sent to it.
-func Internal() *Session { return &Session{state: Dead} }
+func Internal() *Session { return &Session{life: sessiontable.Ranks.Start(sessiontable.Closed)} }
 
 // ID returns the nonce of the client's instance; 0 for nil and for the rank itself.
 func (s *Session) ID() uint64 {
@@ -105,28 +112,32 @@ func (s *Session) ID() uint64 {
 }
 
 func (s *Session) Name() string        { return s.Instance.String() }
-func (s *Session) State() State        { return s.state }
+func (s *Session) State() State        { return s.row().Shown }
 func (s *Session) EvictReason() string { return s.evictReason }
 
 // Alive reports whether s exists and may be sent caps and replies.
-func (s *Session) Alive() bool { return s != nil && s.state <= Stale }
+func (s *Session) Alive() bool { return s != nil && s.row().Serves }
+
+// MayCache reports whether the host of s may show something without asking. If not, the rank takes read
+// caps and leases back without an answer (K2).
+func (s *Session) MayCache() bool { return s.life.Caches != sessiontable.CachesNothing }
 
 // Hurries reports whether the client says when it waits for the journal.
 func (s *Session) Hurries() bool { return s.Features&wire.ClientAwaitingSafe != 0 }
 
 // Closed reports whether s has been closed or fenced.
-func (s *Session) Closed() bool { return s.state == Closing || s.state == Dead }
+func (s *Session) Closed() bool { return s.State() == Closing || s.State() == Dead }
 
 // Ending reports whether the messages of s are ignored.
-func (s *Session) Ending() bool { return s.state == Evicting || s.Closed() }
+func (s *Session) Ending() bool { return !s.row().Hears }
 
 // Accepts implements output.Session.
 func (s *Session) Accepts(m wire.Message) bool {
-	return s.state != Dead && (s.state != Evicting || m.WireType() == wire.TEvicted)
+	return s.State() != Dead && (s.State() != Evicting || m.WireType() == wire.TEvicted)
 }
 
 // Unblocked implements output.Session.
-func (s *Session) Unblocked() bool { return s.state == Open && len(s.Parked) == 0 }
+func (s *Session) Unblocked() bool { return s.State() == Open && len(s.Parked) == 0 }
 
 // Complete records that a request or flush took effect.
 func (s *Session) Complete(tid wire.Tid, ino wire.Ino) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/claims"
 	"github.com/capstan-fs/capstan/mds/internal/env"
@@ -18,24 +19,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Times are the timeouts of 4.7, in nanoseconds.
-type Times struct {
-	Validity int64 // V: how long a renewal lasts
-	Revoke   int64 // R: the deadline of a revoke
-	Grace    int64 // G: how long a replaced rank may go on acknowledging renewals
-}
-
-// Kernel is how long a client's kernel may cache without asking the client.
-func (t Times) Kernel() int64 { return t.Validity / 3 }
-
-// Silence is the time after its last renewal by which a client and its kernel have forgotten all.
-func (t Times) Silence() int64 { return withDrift(t.Validity + t.Kernel()) }
-
-// Autoclose is how long a session outlives its last renewal.
-func (t Times) Autoclose() int64 { return 20 * t.Validity }
-
-// withDrift allows for clocks whose rates differ by 1 %.
-func withDrift(d int64) int64 { return d + d/100 }
+// Times are the timeouts of 4.7.
+type Times = sessiontable.Times
 
 // Host connects a Table to the transports and the rest of the rank.
 type Host interface {
@@ -71,6 +56,8 @@ type Deps struct {
 	// All methods of Caps but Resume queue jobs of the session.
 	Caps interface {
 		SetStale(s *Session, stale bool)
+		// Silenced follows when s has been silent for so long that its host caches nothing.
+		Silenced(*Session)
 		Resend(*Session)
 		Shed(s *Session, m *wire.SessionResume)
 		Resume(s *Session, m *wire.SessionResume, announce func(kept []wire.Ino))
@@ -79,7 +66,8 @@ type Deps struct {
 		DropAll(*Session)
 	}
 	Locks interface {
-		WantedSince(*Session) int64
+		// Delays reports whether a client that is not silent itself waits for a file lock because of s.
+		Delays(s *Session) bool
 		// KeepPlaces takes these requests out of their queues, whose places wait for a repetition.
 		KeepPlaces(s *Session, tids []wire.Tid)
 		Resumed(*Session)
@@ -94,6 +82,7 @@ type Table struct {
 	*output.Clients[*Session]
 	Deps
 	Absences Absences
+	Marks    Marks
 
 	byID             map[uint64]*Session
 	order, fenced    []*Session
@@ -101,15 +90,15 @@ type Table struct {
 	earlyOpens       []OpenRequest
 	evictions        uint64
 	timer, safeTimer timer.Timer
-	quietUntil       int64
-	quietFor         []*Session
-	afterQuiet       []func()
+	missing          []*Session
+	quiet            quiet
 }
 
 // NewTable returns an empty table.
 func NewTable(out *output.Clients[*Session], d Deps) *Table {
 	t := &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}, fencedByID: map[uint64]*Session{}}
 	t.Absences = Absences{t: t, ledger: claims.New()}
+	t.Marks = Marks{t: t, replayed: map[uint64]int64{}}
 	return t
 }
 
@@ -134,15 +123,15 @@ func (t *Table) Find(id uint64) *Session {
 }
 
 // Add adds a session without journaling it.
-func (t *Table) Add(instance wire.Instance, host string, state State) *Session {
-	s := &Session{Instance: instance, Host: host, state: state, LastRenew: t.Env.Now, LastRequest: t.Env.Now}
+func (t *Table) Add(instance wire.Instance, host string, state sessiontable.RankState) *Session {
+	now := t.Env.Now
+	s := &Session{Instance: instance, Host: host, life: sessiontable.Ranks.Start(state), LastRenew: now, LastRequest: now, heardAt: now}
 	t.byID[s.ID()], t.order = s, append(t.order, s)
 	return s
 }
 
-// remove marks a session dead.
+// remove takes a dead session out of the list.
 func (t *Table) remove(s *Session) {
-	s.state = Dead
 	if i := slices.Index(t.order, s); i >= 0 {
 		t.order = slices.Delete(t.order, i, i+1)
 		delete(t.byID, s.ID())
@@ -152,7 +141,7 @@ func (t *Table) remove(s *Session) {
 // Records lists the sessions whose close has not been journaled, for the head of a segment.
 func (t *Table) Records() (list []record.Session) {
 	for _, s := range slices.Concat(t.order, t.fenced) {
-		if s.state != Closing {
+		if s.State() != Closing {
 			t.Env.Work(1 + s.Done.Len()/16)
 			list = append(list, s.Record())
 		}
@@ -166,7 +155,7 @@ func (t *Table) Replay(opened []record.Session, closed []uint64) {
 		if s := t.byID[v.Instance.Nonce]; s != nil {
 			s.Instance, s.Host = v.Instance, v.Host // it may have been resumed
 		} else {
-			s := t.Add(v.Instance, v.Host, Reconnecting)
+			s := t.Add(v.Instance, v.Host, sessiontable.Reconnecting)
 			s.Done.Acknowledge(v.Oldest)
 			for _, d := range v.Done {
 				s.Complete(d.Tid, d.Ino)
@@ -175,6 +164,7 @@ func (t *Table) Replay(opened []record.Session, closed []uint64) {
 	}
 	for _, id := range closed {
 		if s := t.byID[id]; s != nil {
+			s.life = sessiontable.Ranks.Start(sessiontable.Closed)
 			t.remove(s)
 		}
 	}
@@ -231,7 +221,7 @@ func (t *Table) RefuseExcess(s *Session, tid wire.Tid, what string) {
 // NoSession answers a message without a session. The client of a retiring rank is not evicted: it
 // will see the session close, and ask another rank.
 func (t *Table) NoSession(id, tid uint64) {
-	if s := t.byID[id]; s == nil || s.state != Closing || t.Env.State != clustermap.RankStopping {
+	if s := t.byID[id]; s == nil || s.State() != Closing || t.Env.State != clustermap.RankStopping {
 		t.Host.Refuse(id, tid, &wire.Evicted{Reason: "no session"})
 	}
 }
