@@ -207,7 +207,7 @@ func TestNoRegionOutlivesAFence(t *testing.T) {
 // An allowance may be spent while the client is cut off, as docs/internals/quotas.md says. It must not
 // be spent after the client's return.
 func TestNoQuotaAllowanceOutlivesAFence(t *testing.T) {
-	const limit = 16
+	const limit = 128
 	acrossEveryFence(t, duringOutage, func(o outage) right {
 		o.must(errors.Join(o.peer.mkdir("q"), o.peer.mkdir("q/ours"), o.peer.mkdir("q/theirs")))
 		o.must(o.peer.setxattr("q", "ceph.quota.max_files", fmt.Sprint(limit)))
