@@ -51,7 +51,7 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 		{"a region is granted while another client has it", mds.FaultRegionEarly, 1, "regions", 0},
 		{"a directory is delegated while others cache its entries", mds.FaultDelegateShared, 12, "delegated", 0},
 		{"a read of sums recalls no delegation", mds.FaultAsyncUncounted, 184, "delegated", 0},
-		{"caps are borrowed outside the zones of a loan", mds.FaultLoanUnzoned, 5, "reads", 0},
+		{"caps are borrowed outside the zones of a loan", mds.FaultLoanUnzoned, 19, "reads", 0},
 		{"file locks forgotten by a restart", 0, 2, "locks", wrong.Of(wrong.LockLostOnRestart)},
 		{"waiters for file locks forgotten by a restart", 0, 3, "locks", wrong.Of(wrong.WaiterLostOnRestart)},
 	} {
