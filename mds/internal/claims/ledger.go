@@ -4,7 +4,8 @@
 // client has come between. For changes, the inode has the answer (record.Inode.ChangedSince). File locks
 // leave no trace there, so the Ledger notes them for the files that an absent client may have had.
 //
-// A Ledger changes only by Apply. Its other methods return changes, which the caller journals and applies.
+// What a Ledger journals changes only by Apply. Other methods return changes, which the caller journals
+// and applies.
 package claims
 
 import (
@@ -41,6 +42,7 @@ type Ledger struct {
 	ranges           int // in locks
 	kept             map[wire.Ino]uint64
 	floor, lockFloor wire.Epoch
+	writers          writers
 
 	// These follow from absent.
 	heirs        map[uint64]*record.Absence
@@ -66,7 +68,8 @@ func (counts listings) add(inos []wire.Ino, n int) {
 // New returns an empty ledger.
 func New() *Ledger {
 	return &Ledger{absent: map[uint64]*record.Absence{}, locks: map[wire.Ino]record.LockUse{}, kept: map[wire.Ino]uint64{},
-		heirs: map[uint64]*record.Absence{}, watched: listings{}}
+		heirs: map[uint64]*record.Absence{}, watched: listings{},
+		writers: writers{of: map[wire.Ino][]uint64{}, overtaken: map[uint64]bool{}}}
 }
 
 // Len counts the absences.
@@ -90,6 +93,9 @@ func (l *Ledger) Apply(c *record.Claims) {
 	}
 	for _, session := range c.Ended {
 		l.remove(session)
+	}
+	if len(c.Ended) > 0 {
+		l.forgetWriters()
 	}
 	for _, use := range c.Locks {
 		l.noteLocks(use)

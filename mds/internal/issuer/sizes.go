@@ -101,6 +101,9 @@ func (z *Sizes) noteWriters(in *cache.Inode, written bool) {
 	if written && len(barriers) > 0 {
 		in.Rec.ChangedAt(slices.Min(barriers))
 	}
+	for _, g := range in.Rec.Ranges {
+		absences.NoteWriter(in, g.Session)
+	}
 }
 
 // recoverMtime shows that the data may have changed. A dead writer need not have written anything, so

@@ -47,12 +47,13 @@ func (q *Request) checkClaims() errno.Code {
 
 func (q *Request) mayReclaim() bool {
 	fence, s, absences := q.Fence(), q.Session, &q.p.Sessions.Absences
+	contested := func(ino wire.Ino) bool { return Contested(q.p.Cache.Inode(ino), s.ID(), fence) }
 	switch {
 	case fence == 0:
 		return false
 	case q.Op == wire.OpSetlk:
 		return !q.In.Rec.ChangedSince(fence) && absences.MayRelock(s, q.In, q.Lock)
-	case !absences.MayRestore(s, q.Request):
+	case !absences.MayRestore(s, q.Request, contested):
 		return false
 	case q.Op == wire.OpOpen: // it waits until other writers have flushed, and is then checked again
 		return !q.In.Rec.ChangedSince(fence)

@@ -180,6 +180,7 @@ func (t *Table) Commit(e *update.Entry, s *Session, tid wire.Tid, ino wire.Ino, 
 	for _, dn := range e.Changed() {
 		if dn.Kind() == record.Primary {
 			dn.Inode().Rec.ChangedAt(barrier)
+			t.Absences.noteChange(dn.Inode())
 		}
 	}
 	e.Session, e.Oldest, e.Tid, e.Ino, e.ReplyStamp = s.ID(), s.Done.Oldest(), tid, ino, replyStamp
