@@ -295,6 +295,7 @@ func (c *Client) tick(last, period int64) (now int64) {
 	c.loans.Tick(o, now)
 	c.walk.Dormant.Tick(o, now)
 	c.samples.Tick(now)
+	c.env.SweepStops(o, now)
 	for _, s := range c.sessions.All() {
 		s.SendReleases()
 	}

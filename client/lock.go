@@ -46,9 +46,15 @@ func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 	}
 }
 
-// LostLocks returns the files whose lost locks keep a caller from changing anything. UnlockOwner ends
-// that, as does the last Release of the file.
-func (c *Client) LostLocks(k *Caller) []wire.Ino { return c.env.Holders.LostBy(op.AuthorOf(k)) }
+// FilesToClose returns the open files whose lost locks or lost data limit what a caller may change.
+// UnlockOwner ends that for a lock, and Release for either.
+func (c *Client) FilesToClose(k *Caller) []wire.Ino {
+	files := c.env.Holders.LostBy(op.AuthorOf(k))
+	if c.env.Stops.Any() {
+		files = append(files, c.env.Stops.OpenFiles(op.AuthorOf(k).WithSession())...)
+	}
+	return files
+}
 
 // Holds reports whether owner holds a range lock on f's inode.
 func (c *Client) Holds(f *File, owner uint64) bool {

@@ -34,6 +34,7 @@ func (c *Client) Persist(state *mountstate.State) {
 		state.Root, *state.InSnapshots = top.Ino, mountstate.InSnapshots{Of: c.inodes.Root.Ino, Live: top.Live}
 	}
 	c.env.Holders.MirrorIn(state)
+	c.env.Stops.MirrorIn(state)
 	c.inodes.Root.Save()
 	c.sessions.Save()
 }

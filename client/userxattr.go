@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
@@ -37,6 +38,9 @@ func (c *Client) virtualXattr(k *Caller, ino wire.Ino, name string) ([]byte, err
 		switch name {
 		case userxattr.Lost:
 			return c.lossesBelow(o, in)
+		case userxattr.Accept, userxattr.AcceptAll:
+			c.acceptLosses(o, name == userxattr.AcceptAll)
+			return []byte("1"), nil
 		case userxattr.Limits:
 			limits, err := c.names.Quotas.Effective(o, in)
 			if err != nil {
@@ -81,6 +85,22 @@ func (c *Client) hasUser(o *op.Op, dir *inode.Inode, uid string) ([]byte, error)
 		return []byte("1"), nil
 	}
 	return []byte("0"), nil
+}
+
+// acceptLosses ends the stops of the caller's program, or with all those that the caller may end.
+func (c *Client) acceptLosses(o *op.Op, all bool) {
+	var ended int
+	switch {
+	case !all:
+		ended = c.env.Stops.Accept(o.Intent().By)
+	case permission.Administers(o):
+		ended = c.env.Stops.AcceptFor(author.AnyUser)
+	default:
+		ended = c.env.Stops.AcceptFor(o.UID)
+	}
+	if ended > 0 {
+		c.env.Log.Info().Uint32("uid", o.UID).Uint32("pid", o.PID).Bool("all", all).Msg("losses are accepted")
+	}
 }
 
 // lossesBelow encodes as many of the latest as fit an xattr.

@@ -63,7 +63,7 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 		k.Job = fs.jobs.Of(h.Pid)
 	}
 	if admittedOps[op] && (op != opWrite || h.Pid != 0) { // a write-back would hold the RELEASE up
-		for _, ino := range fs.c.LostLocks(&k) {
+		for _, ino := range fs.c.FilesToClose(&k) {
 			fs.drainAllReleases(ino) // the caller may have closed the file just now
 		}
 	}

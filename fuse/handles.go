@@ -18,7 +18,8 @@ type handle struct {
 	table *handles
 	reads atomic.Bool // it is open for reading, without O_NOATIME
 
-	created atomic.Bool // it is among the creators
+	created      atomic.Bool // it is among the creators
+	reportedLoss atomic.Bool // a close has, and so its RELEASE may let the program go on
 
 	// Page reads and writes, each of which delays the RELEASE; and whether that has been read.
 	pagesBegun, pagesEnded atomic.Uint64
@@ -104,7 +105,7 @@ func (h *handle) mayAwaitRelease() bool {
 	h.mu.Lock()
 	closed, flocked := h.closed, h.flock != 0
 	h.mu.Unlock()
-	return (closed || h.releasing.Load()) && (flocked || len(h.left()) > 0)
+	return (closed || h.releasing.Load()) && (flocked || len(h.left()) > 0 || h.reportedLoss.Load())
 }
 
 // owns reports whether l belongs to the open file, as far as is known: it is its flock, or a

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"cmp"
+	"errors"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -27,7 +28,12 @@ func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	closer := fs.callerOf(&in.InHeader)
 	err := fs.c.BeforeClose(&closer, h.f)
 	fs.unlocker.unlockClosed(h, in.LockOwner)
-	return status(cmp.Or(fs.c.CloseError(h.f), err))
+	err = cmp.Or(fs.c.CloseError(h.f), err)
+	if errors.Is(err, client.ErrLost) {
+		h.reportedLoss.Store(true)
+		fs.fhs.lockers.add(h)
+	}
+	return status(err)
 }
 
 func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
@@ -41,7 +47,11 @@ func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	}
 	if fs.fhs.lockers.has(h) {
 		fs.unlocker.unlockReleased(h)
-		fs.fhs.lockers.remove(h)
+		if h.reportedLoss.Load() { // the program's next change waits for the Release below
+			defer fs.fhs.lockers.remove(h)
+		} else {
+			fs.fhs.lockers.remove(h)
+		}
 		h.dropSavedOwners()
 	}
 	if fs.c.KernelSize(h.f) <= maxQuickEviction {

@@ -25,7 +25,7 @@ func opSet(names ...string) (set [numOps]bool) {
 // auditedOps may get a record in the audit log, which names the caller's job.
 var auditedOps = opSet("UNLINK", "RMDIR", "RENAME", "RENAME2", "SETATTR", "SETXATTR", "REMOVEXATTR", "IOCTL")
 
-// admittedOps fail if their caller has lost a lock. An OPEN does so if it truncates.
+// admittedOps may fail if their caller has lost a lock or a change. An OPEN does so if it truncates.
 var admittedOps = opSet("SETATTR", "SYMLINK", "MKNOD", "MKDIR", "UNLINK", "RMDIR", "RENAME", "RENAME2", "LINK", "OPEN", "WRITE",
 	"SETXATTR", "REMOVEXATTR", "CREATE", "IOCTL", "FALLOCATE", "COPY_FILE_RANGE", "TMPFILE")
 

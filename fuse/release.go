@@ -31,7 +31,7 @@ const (
 	drainPoll  = 200 * time.Microsecond
 )
 
-// lockers lists, by inode, the handles through which a lock was requested.
+// lockers lists, by inode, the handles through which a lock was requested, or whose close has reported a loss.
 type lockers struct {
 	mu sync.Mutex
 	of map[wire.Ino][]*handle

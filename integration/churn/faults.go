@@ -91,6 +91,7 @@ func (d *director) revive(victim *site.Client) {
 		d.logf("the first fsync of the directories on %s: %.200v", victim.Name, err)
 		victim.Must(syncDirectories)
 	}
+	d.must(victim.AcceptLosses())
 	d.must(d.judgeEvictions())
 	d.evictions.endExcuse(victim.PIDs(site.AnyProcess))
 }

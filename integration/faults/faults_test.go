@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/internal/absence"
 	"github.com/capstan-fs/capstan/integration/internal/requeue"
 	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -58,6 +59,9 @@ func (c cycle) run(n int, f site.Fault) {
 		hurry := c.easeOffAfter(3 * time.Second)
 		c.cluster.AwaitHealthy()
 		hurry()
+	}
+	for _, on := range c.cluster.clients {
+		testkit.Await(c.t, "the acceptance of losses", on.AcceptLosses)
 	}
 	c.awaitProgress()
 	c.allow(nil)

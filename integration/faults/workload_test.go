@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -63,7 +64,11 @@ func (w *workload) add(name string, on *client, do step) {
 			time.Sleep(w.pace/2 + time.Duration(rng.Int64N(int64(w.pace))))
 			w.rest()
 			began := time.Now()
-			more = w.record(wk, on, began, do(rng))
+			err := do(rng)
+			if errors.Is(err, syscall.EIO) { // the next step may have to overwrite a file
+				err = errors.Join(err, on.AcceptLosses())
+			}
+			more = w.record(wk, on, began, err)
 		}
 	}()
 }

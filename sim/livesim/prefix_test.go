@@ -112,19 +112,24 @@ func TestDeletionThatWaitsBehindALostCopyFails(t *testing.T) {
 		go func() { removed <- o.away.remove("original") }()
 		afterLookup := make(chan error, 1)
 		go func() { afterLookup <- o.away.remove("far/original") }()
+		marked := make(chan error, 1)
+		go func() { marked <- o.away.mkdir("done") }()
 		go func() { made <- o.away.as(2).mkdir("bystander") }()
 		o.evict()
 		o.must(o.peer.writeFile("copy", []byte("peer")))
 		o.comeBack("data /copy")
 		o.expectLost("the deletion", <-removed)
 		o.expectLost("the deletion whose lookup has waited", <-afterLookup)
+		o.expectLost("the marker", <-marked)
 		o.must(<-made)
 		o.peer.expect("original", []byte("only"))
 		for range 2 {
 			o.expectLost("fsync", copied.fsync())
 			o.expectLost("a write behind the lost one", copied.write([]byte("more"), 4))
-			o.expectLost("ftruncate", copied.setattr(client.SetAttr{Set: wire.SetSize}))
+			o.expectLost("ftruncate", copied.setattr(client.SetAttr{Set: wire.SetSize, Attr: wire.SetAttr{Size: 99}}))
 		}
+		o.expectLost("a deletion before the close", o.away.remove("original"))
+		o.expectLost("close", copied.close())
 		o.must(o.away.writeFile("copy", []byte("again")))
 		o.must(o.away.remove("far/original"))
 	})
@@ -158,14 +163,16 @@ func (f *file) setattr(s client.SetAttr) error {
 
 func TestProgramThatHasLostALockChangesNothingUntilItCloses(t *testing.T) {
 	duringOutage(t, func(o outage) {
-		locked := o.mustOpen(o.away, "lock")
+		locked, guarded := o.mustOpen(o.away, "lock"), o.mustOpen(o.away, "guarded")
 		o.must(locked.flock(wire.LockWrite, false))
 		o.cutOff()
+		o.must(errors.Join(guarded.write([]byte("late"), 0), guarded.close()))
 		waited := make(chan error, 1)
 		time.AfterFunc(time.Second, func() { waited <- o.away.mkdir("waited") })
 		o.evict()
 		o.must(o.mustOpen(o.peer, "lock").flock(wire.LockWrite, false))
-		o.comeBack("locks /lock")
+		o.comeBack("locks /lock", "data /guarded")
+		o.peer.expect("guarded", []byte{})
 		o.expectLost("a call that has waited", <-waited)
 
 		// Another program earns the caps with which these calls need no rank.

@@ -1,9 +1,6 @@
 package author
 
-import (
-	"maps"
-	"math"
-)
+import "math"
 
 // Order numbers the changes of one client as its programs have seen them succeed, from 1.
 type Order uint64
@@ -15,10 +12,10 @@ const Last Order = math.MaxUint64
 type Cuts map[Author]Order
 
 // Covers reports whether a change is lost. A lost lock concerns its holder and the descendants. A lost
-// change also concerns the ancestors in its session, which may have waited for it.
+// change concerns all that are Related to its author.
 func (c Cuts) Covers(p *Processes, by Author, at Order) bool {
 	for loser, from := range c {
-		if at >= from && (p.Within(by, loser) || from > 0 && by.resembles(loser) && p.Within(loser, by)) {
+		if at >= from && (from == 0 && p.Within(by, loser) || from > 0 && p.Related(by, loser)) {
 			return true
 		}
 	}
@@ -36,10 +33,3 @@ func (c Cuts) Add(p *Processes, by Author, at Order) bool {
 
 // AddLock records the loss of a lock, which precedes all unsynced changes of its holder.
 func (c Cuts) AddLock(holder Author) { c[holder] = 0 }
-
-// OfChanges returns the cuts without those of lost locks.
-func (c Cuts) OfChanges() Cuts {
-	c = maps.Clone(c)
-	maps.DeleteFunc(c, func(_ Author, from Order) bool { return from == 0 })
-	return c
-}

@@ -68,6 +68,27 @@ func (p *Processes) Within(a, root Author) bool {
 	return true
 }
 
+// Related reports whether a may rely on a change of b: it is Within b, or an ancestor in its session,
+// which may have waited for it.
+func (p *Processes) Related(a, b Author) bool {
+	return p.Within(a, b) || a.resembles(b) && p.Within(b, a)
+}
+
+// liveSessions returns the sessions that have a process.
+func liveSessions() (map[uint32]bool, error) {
+	entries, err := os.ReadDir("/proc")
+	if err != nil {
+		return nil, fmt.Errorf("list the processes: %w", err)
+	}
+	live := map[uint32]bool{}
+	for _, entry := range entries {
+		if pid, err := strconv.ParseUint(entry.Name(), 10, 32); err == nil {
+			live[sessionOf(uint32(pid))] = true
+		}
+	}
+	return live, nil
+}
+
 // Holder returns the program that relies on a lock. The process that took it may have left it to the one
 // that opened the file, as in `exec 9>lock; flock 9`. If both have ended, any process of the user may
 // have the descriptor.

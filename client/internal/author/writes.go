@@ -13,7 +13,7 @@ const maxRuns = 256
 type Run struct {
 	By    Author
 	At    Order        // of the first write
-	Range extent.Range // spans all of them
+	Range extent.Range // spans all of them, and what a truncation has cut off
 	Size  uint64       // of the file afterwards
 	Attrs bool         // size or times were set, which no data shows
 }
@@ -54,6 +54,22 @@ func (w *Writes) Add(write Run, truncSeq uint32, clean bool) {
 		w.runs = append(w.runs, write)
 	}
 	w.last = write.At
+}
+
+// Precede reports whether the history began before a point. w may be nil.
+func (w *Writes) Precede(at Order) bool { return w != nil && len(w.runs) > 0 && w.runs[0].At < at }
+
+// Spans reports whether a run before the last one spans a part of r.
+func (w *Writes) Spans(r extent.Range) bool {
+	return slices.ContainsFunc(w.runs[:len(w.runs)-1], func(run Run) bool { return run.Range.Overlaps(r) })
+}
+
+// Latest returns the last write, or 0 for its order. w may be nil.
+func (w *Writes) Latest() (Author, Order) {
+	if w == nil || len(w.runs) == 0 {
+		return Author{}, 0
+	}
+	return w.runs[len(w.runs)-1].By, w.last
 }
 
 // Runs returns a copy of the history, oldest first. w may be nil.

@@ -70,6 +70,9 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 		return nil, err
 	}
 	defer f.Atimes.Carry(in, r.Set)
+	if in.MayExceed(r.Attr.Size) {
+		o.Destroying(in.Attr.Btime)
+	}
 	if f.truncateWay(in, r, resizeInCache) == resizeInCache {
 		if err := in.AdmitAttrs(o, r.Attr.Size); err != nil {
 			return nil, err
@@ -220,6 +223,9 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 		newSize = max(newSize, r.End)
 	}
 	o.Through(h)
+	if zeroes {
+		o.Destroying(in.Attr.Btime)
+	}
 	if err := in.AdmitAttrs(o, newSize); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ type truncateFacts struct {
 
 	idle         bool // no read, write or truncation is in progress, and no page may be dirty
 	onlyBuffered bool // the OSDs have no data of the file
+	oneStep      bool // no request has followed the unsynced writes, so a reclaim never needs what is cut off
 	baseless     bool // mapped pages have no base
 	pagesMustGo  bool // a revoke would wait for those pages despite the truncation in progress
 }
@@ -45,7 +46,7 @@ type truncateFacts struct {
 // facts, so a truncation chooses again after each, among the ways that it has not passed.
 func chooseTruncateWay(t truncateFacts, from truncateWay) truncateWay {
 	needsNoRank := t.sizeOnly && t.plainMode
-	removesNoObjects := !t.shrinks || t.onlyBuffered
+	removesNoObjects := !t.shrinks || t.onlyBuffered && t.oneStep
 	grows := needsNoRank && !t.shrinks && t.soleWriter && t.baseless
 	staysInCache := needsNoRank && t.noPrivileges && t.async && t.mayBuffer && t.idle && removesNoObjects
 	switch {
@@ -76,6 +77,7 @@ func (f *Files) truncateWay(in *inode.Inode, r *wire.Request, from truncateWay) 
 
 		idle:         in.Use.Reads()+in.Use.Writes()+in.Changes.Truncations() == 0 && !in.Mapping.MayBeDirty(),
 		onlyBuffered: in.OnlyBuffered(),
+		oneStep:      !in.WrittenBeforeRequest(),
 		baseless:     in.Mapping.HasBaseless(),
 		pagesMustGo:  in.Mapping.RevokeAwaitsTruncate(),
 	}, from)

@@ -5,7 +5,7 @@ import "testing"
 func TestChooseTruncateWay(t *testing.T) {
 	// Each case begins with an idle file that this client writes alone, and that the request extends.
 	sole := truncateFacts{sizeOnly: true, plainMode: true, noPrivileges: true, soleWriter: true, mayBuffer: true,
-		async: true, idle: true}
+		async: true, idle: true, oneStep: true}
 	mapped := sole
 	mapped.idle, mapped.baseless = false, true
 	unchanged := func(*truncateFacts) {}
@@ -18,6 +18,8 @@ func TestChooseTruncateWay(t *testing.T) {
 		{"grows", sole, unchanged, growAsWrite, resizeInCache},
 		{"loses stored data", sole, func(f *truncateFacts) { f.shrinks = true }, growAsWrite, askRank},
 		{"loses buffered data", sole, func(f *truncateFacts) { f.shrinks, f.onlyBuffered = true, true }, growAsWrite, resizeInCache},
+		{"loses data that precedes a request", sole, func(f *truncateFacts) { f.shrinks, f.onlyBuffered, f.oneStep = true, true, false },
+			growAsWrite, askRank},
 		{"with a chmod", sole, func(f *truncateFacts) { f.sizeOnly = false }, growAsWrite, askRank},
 		{"is setuid", sole, func(f *truncateFacts) { f.plainMode = false }, growAsWrite, askRank},
 		{"has file capabilities", sole, func(f *truncateFacts) { f.noPrivileges = false }, growAsWrite, askRank},

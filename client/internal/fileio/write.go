@@ -167,6 +167,9 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		return false, f.Data.AwaitProgress(o, in)
 	}
 	o.Through(h)
+	if !appends && in.MayExceed(r.Off) {
+		o.Destroying(in.Attr.Btime)
+	}
 	if err := in.AdmitData(o, r); err != nil {
 		f.Data.Cancel(room)
 		return false, err

@@ -93,6 +93,12 @@ func (h *Handle) Writable() error {
 	return h.Lost()
 }
 
+// ReportedLoss reports whether the file was open for writing before the given life of the client, and a
+// call on it has reported its latest loss.
+func (h *Handle) ReportedLoss(life uint64) bool {
+	return h.Write && h.Life < life && h.errorsSeen > 0 && h.errorsSeen >= h.Inode.Errors.seq
+}
+
 // OpenedBy records the caller of the open, and returns h.
 func (h *Handle) OpenedBy(o *op.Op) *Handle {
 	h.opener = op.AuthorOf(&o.Caller)

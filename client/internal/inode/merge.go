@@ -255,6 +255,7 @@ func (in *Inode) Save() {
 	state, r, a, k := in.table.Env.State, in.Saved, &in.Attr, &in.Kernel
 	dirty := in.Dirty.Unsent() || in.Dirty.Flushes() > 0
 	in.attrsSet = in.attrsSet && dirty
+	in.settleHistory()
 	if state == nil || r == nil && k.Lookups() == 0 && !in.IsRoot() {
 		return
 	}

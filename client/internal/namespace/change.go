@@ -115,15 +115,17 @@ func (n *Namespace) Remove(o *op.Op, dir, newDir *inode.Inode, r wire.Request) e
 		if err != nil {
 			return err
 		}
-		if err := n.remove(o, dir, newDir, try); try.Expect == nil || !errors.Is(err, permission.ErrUnexpected) {
+		if err := n.remove(o, dir, newDir, try, again); try.Expect == nil || !errors.Is(err, permission.ErrUnexpected) {
 			return err
 		}
 		o.Unlock(mark)
 	}
 }
 
-func (n *Namespace) remove(o *op.Op, dir, newDir *inode.Inode, r *wire.Request) error {
-	o.Removing()
+func (n *Namespace) remove(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, again bool) error {
+	if err := n.declareVictim(o, dir, newDir, r, again); err != nil {
+		return err
+	}
 	return n.change(o, dir, newDir, r, func(_ *request.Call, err error) error {
 		if errors.Is(err, permission.ErrUnexpected) && r.Expect != nil && r.Expect.OneRank {
 			n.Kernel.Expire(o, dir, timeouts.Only(r.Name)) // the next attempt then needs no condition
@@ -256,7 +258,7 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 		unused.AgedCap = r.capID
 	}
 	err := n.remove(o, dir, dir, &wire.Request{Op: wire.OpUnlink, Ino: r.Dir, Name: r.Name,
-		Expect: &wire.Expect{Name: &unused.Ino, Unused: &unused}})
+		Expect: &wire.Expect{Name: &unused.Ino, Unused: &unused}}, false)
 	if errors.Is(err, permission.ErrUnexpected) {
 		return syscall.ECANCELED
 	} else if !errors.Is(err, syscall.EINPROGRESS) {
@@ -279,7 +281,7 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 
 // RemoveExpected runs an unlink, rmdir or rename with the caller's own r.Expect, once.
 func (n *Namespace) RemoveExpected(o *op.Op, dir, newDir *inode.Inode, r *wire.Request) error {
-	err := n.remove(o, dir, newDir, r)
+	err := n.remove(o, dir, newDir, r, true)
 	if errors.Is(err, permission.ErrUnexpected) {
 		return syscall.ECANCELED
 	}

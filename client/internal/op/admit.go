@@ -1,6 +1,14 @@
 package op
 
-import "github.com/capstan-fs/capstan/client/internal/author"
+import (
+	"time"
+
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// sweepInterval is how often the stops of ended sessions are dropped.
+const sweepInterval = int64(10 * time.Second)
 
 // OpenFile is one through which a call makes its change.
 type OpenFile interface {
@@ -11,10 +19,10 @@ type OpenFile interface {
 // Intent is what Admit needs to know about a call. A request keeps it, since it may be sent again.
 type Intent struct {
 	By       author.Author
-	pid      uint32
-	removes  bool     // a name
-	through  OpenFile // may be nil
-	reclaims uint64   // that had ended when the call began
+	destroys bool      // a file, or some of its data
+	born     wire.Time // when that file was made; zero: unknown
+	through  OpenFile  // may be nil
+	reclaims uint64    // that had ended when the call began
 }
 
 // Admit decides whether a call may change anything. Every change passes it after its last wait: a request
@@ -22,18 +30,18 @@ type Intent struct {
 //
 //   - a change through an open file that has lost its locks or its data;
 //   - any change by a program that has lost a lock, until it closes that file;
-//   - a call that has waited through a reclaim in which its program lost a change or a lock.
+//   - a call that has waited through a reclaim in which its program lost a change or a lock;
+//   - a call that destroys something older than a loss of its program, until that knows of the loss.
 func (e *Env) Admit(call Intent) error {
 	if call.through != nil {
 		if err := call.through.Writable(); err != nil {
 			return err
 		}
 	}
-	followsLoss := call.reclaims < e.cutBy && e.cuts.Covers(&author.Processes{}, call.By, author.Last)
-	if e.walkers.continues(call, e.Now) {
-		followsLoss = followsLoss || e.cuts.OfChanges().Covers(&author.Processes{}, call.By, author.Last)
-	}
-	if followsLoss || len(e.Holders.LostBy(call.By)) > 0 {
+	switch {
+	case len(e.Holders.LostBy(call.By)) > 0,
+		call.reclaims < e.cutBy && e.cuts.Covers(&author.Processes{}, call.By, author.Last),
+		call.destroys && e.Stops.Protect(call.born, call.By):
 		return ErrLost
 	}
 	return nil
@@ -44,8 +52,20 @@ func (e *Env) Reclaimed(cuts author.Cuts) {
 	e.reclaims++
 	if len(cuts) > 0 {
 		e.cuts, e.cutBy = cuts, e.reclaims
-		e.walkers = e.findWalkers()
 	}
+}
+
+// SweepStops drops the stops of ended sessions from time to time. Only the client's tick calls it.
+func (e *Env) SweepStops(o *Op, now int64) {
+	if !e.Stops.Any() || now-e.sweptAt < sweepInterval {
+		return
+	}
+	e.sweptAt = now
+	o.Unlocked(func() {
+		if err := e.Stops.Sweep(); err != nil {
+			e.Log.Warn().Err(err).Msg("cannot tell whether the programs that have lost changes have ended")
+		}
+	})
 }
 
 // NextOrder numbers a change that succeeds now.
@@ -53,6 +73,18 @@ func (e *Env) NextOrder() author.Order { return author.Order(e.order.Add(1)) }
 
 // LastOrder returns the number of the latest change.
 func (e *Env) LastOrder() author.Order { return author.Order(e.order.Load()) }
+
+// NextRequest is NextOrder for a request.
+func (e *Env) NextRequest() author.Order {
+	at := e.order.Add(1)
+	for last := e.lastRequest.Load(); last < at && !e.lastRequest.CompareAndSwap(last, at); {
+		last = e.lastRequest.Load()
+	}
+	return author.Order(at)
+}
+
+// LastRequest returns the number of the latest request.
+func (e *Env) LastRequest() author.Order { return author.Order(e.lastRequest.Load()) }
 
 // AuthorOf returns a caller's ids, without the session of a thread.
 func AuthorOf(k *Caller) author.Author {
@@ -83,8 +115,21 @@ func (o *Op) ActFor(a author.Author) {
 // Through names the open file that the operation changes.
 func (o *Op) Through(f OpenFile) { o.intent.through = f }
 
-// Removing marks the operation as an unlink, rmdir or rename.
-func (o *Op) Removing() { o.intent.removes = true }
+// Destroying says that the operation deletes, truncates or overwrites a file that was made at the given
+// time. Zero stands for any time.
+func (o *Op) Destroying(born wire.Time) {
+	// Neither a server's next request nor a caller without a process relies on an unsynced change.
+	o.intent.destroys = !o.Serves && (o.Thread || o.PID != 0)
+	o.intent.born = born
+}
+
+// Sparing takes Destroying back.
+func (o *Op) Sparing() { o.intent.destroys = false }
+
+// Stopped reports whether Admit depends on the age of what the operation destroys.
+func (o *Op) Stopped() bool {
+	return o.env.Stops.Any() && o.env.Stops.Protect(wire.Time{}, o.Intent().By)
+}
 
 // Admit is Env.Admit for the operation.
 func (o *Op) Admit() error { return o.env.Admit(o.Intent()) }

@@ -14,6 +14,7 @@ type Caller struct {
 	Cancel        <-chan struct{}
 	Killed        func(pid uint32) bool
 	Thread        bool   // PID is a thread of this host, whose permissions the kernel has checked
+	Serves        bool   // PID is a server that syncs each client's changes before it confirms them
 	Request       uint64 // the kernel's number of the request
 
 	Op  string   // for reports: the kernel's request

@@ -47,14 +47,17 @@ type Env struct {
 	AfterUnlock func()       // sends what was queued under them
 
 	Holders holders.Registry
+	Stops   author.Stops
+	Reached author.Reached
 
 	mount lock.Mount
 
-	order    atomic.Uint64
-	reclaims uint64      // that have ended
-	cutBy    uint64      // the last of them that has lost something
-	cuts     author.Cuts // what that one has lost
-	walkers  walkers     // at its end
+	order       atomic.Uint64
+	lastRequest atomic.Uint64
+	reclaims    uint64      // that have ended
+	cutBy       uint64      // the last of them that has lost something
+	cuts        author.Cuts // what that one has lost
+	sweptAt     int64       // by SweepStops
 
 	// SlowExpiries counts the expiries of names that may be waiting for a call in their directory.
 	SlowExpiries atomic.Int32
@@ -95,7 +98,7 @@ func (e *Env) begin(k *Caller, exclusive bool) *Op {
 		o.Caller = *k
 	}
 	o.Acquire(&e.mount, exclusive)
-	o.intent = Intent{pid: o.PID, reclaims: e.reclaims}
+	o.intent = Intent{reclaims: e.reclaims}
 	return o
 }
 

@@ -72,7 +72,7 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 		if ch != nil && (e.Early || s.Known()) {
 			ch.rank, ch.tid = r.ranks[s], e.Tid
 			ch.repeated = false
-			cl.Settled(o, 0)
+			r.Replies.Settled(o, cl, 0)
 		}
 	}
 	r.postpone(reads...)

@@ -35,6 +35,7 @@ type reclaim struct {
 	spreadDue bool // a cut is newer than the last spreadCuts
 	processes *author.Processes
 	lostNames map[entryName]bool // that a lost change has named
+	losers    map[loser]bool     // at most one for each step
 	missed    map[string]bool    // paths for which a snapshot has been reported
 }
 
@@ -49,7 +50,7 @@ type evictedSession struct {
 // finished. Without inherit it is lost.
 func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	next := &reclaim{Recovery: r, ranks: map[*session.Session]*evictedSession{}, files: map[*inode.Inode]*strandedFile{},
-		missed: map[string]bool{}, cuts: author.Cuts{}, lostNames: map[entryName]bool{}}
+		missed: map[string]bool{}, cuts: author.Cuts{}, lostNames: map[entryName]bool{}, losers: map[loser]bool{}}
 	if old := r.reclaim; old != nil && inherit {
 		old.takeFlushes(false)
 		*next = *old
@@ -259,6 +260,7 @@ func (r *reclaim) end(o *op.Op) {
 		case ch.pending():
 			r.Replies.Lost(o, cl.Req, ch.path, op.ErrLost)
 			r.loseChange(ch)
+			r.losers[r.loserOf(ch)] = true
 			if in := r.Inodes.Get(cl.Req.Ino); in != nil && cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0 {
 				in.Errors.LoseData(r.life)
 				in.Save()
@@ -277,6 +279,7 @@ func (r *reclaim) end(o *op.Op) {
 		}
 	}
 	r.postponed = append(again, r.postponed...)
+	r.stopLosers()
 	for in := range r.files {
 		in.Stranded = false
 		in.Save()

@@ -158,6 +158,7 @@ func (r *Recovery) Evicted(o *op.Op, inherit bool) {
 		r.Data.Inline.Drop(in)
 		r.Inodes.Active.Remove(in)
 		in.Dirty.Evicted()
+		in.ForgetWrites()
 		in.ForgetTruncations()
 		in.Inline.EndSend()
 		in.Changes.Evicted()

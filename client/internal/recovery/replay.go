@@ -20,6 +20,7 @@ type step struct {
 	at     author.Order
 	change *strandedChange // or else
 	file   *strandedFile
+	run    int // of file
 }
 
 // replay restores each program's changes in their order, up to the first that is lost. It first finds
@@ -48,12 +49,12 @@ func (r *reclaim) replay(o *op.Op) {
 			return
 		}
 		r.spreadCuts()
-		switch lost := r.cuts.Covers(r.processes, s.by, s.at); {
-		case s.change != nil && lost:
+		switch {
+		case s.change != nil && r.cuts.Covers(r.processes, s.by, s.at):
 			r.loseChange(s.change)
 		case s.change != nil:
 			r.replayChange(o, s.change)
-		case !lost:
+		case s.run == s.file.due && !r.covers(s.file.runs[s.run]):
 			if !s.file.hasDue() {
 				due = append(due, s.file)
 			}
@@ -74,15 +75,21 @@ func (r *reclaim) steps() (steps []step) {
 					f.discarded = false
 				}
 			}
-		} else if !ch.acknowledged && ch.applied() {
-			unanswered = append(unanswered, ch)
+		} else if ch.applied() {
+			ch.call.NoteReached()
+			if !ch.acknowledged {
+				unanswered = append(unanswered, ch)
+			}
 		}
 	}
 	for in, f := range r.files {
 		f.discarded = f.discarded || slices.ContainsFunc(unanswered, func(ch *strandedChange) bool { return ch.removes(in.Location()) })
+		if n := len(f.runs); n > 0 && !f.unstored && !f.lost { // the rank has applied its last flush
+			r.Env.Reached.Note(f.runs[n-1].By, f.runs[n-1].At)
+		}
 		f.dropStoredRuns()
-		for _, run := range f.runs {
-			steps = append(steps, step{by: run.By, at: run.At, file: f})
+		for i, run := range f.runs {
+			steps = append(steps, step{by: run.By, at: run.At, file: f, run: i})
 		}
 	}
 	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
@@ -129,7 +136,14 @@ func (r *reclaim) replayChange(o *op.Op, ch *strandedChange) {
 	}
 }
 
-func (r *reclaim) covers(run author.Run) bool { return r.cuts.Covers(r.processes, run.By, run.At) }
+// covers reports whether a run is given up. Only a lost lock does that to one which precedes a change that
+// the cluster has: that may be the deletion of its source.
+func (r *reclaim) covers(run author.Run) bool {
+	if !r.cuts.Covers(r.processes, run.By, run.At) {
+		return false
+	}
+	return !r.Env.Reached.Beyond(run.By, run.At) || r.cuts.Covers(r.processes, run.By, 0)
+}
 
 // cut gives up a program's changes from a point on.
 func (r *reclaim) cut(by author.Author, at author.Order) {
@@ -143,7 +157,7 @@ func (r *reclaim) spreadCuts() {
 	for r.spreadDue {
 		r.spreadDue = false
 		for _, f := range r.files {
-			for _, run := range lostRuns(f.runs[f.due:], r.covers) {
+			for _, run := range f.lostRuns(r.covers) {
 				r.cut(run.By, run.At)
 			}
 		}

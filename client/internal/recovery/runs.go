@@ -7,11 +7,17 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 )
 
-// dropStoredRuns leaves the runs of which something can be lost.
+// dropStoredRuns leaves the runs of which something can be lost. What a later truncation has cut off is
+// no longer buffered, and yet not stored.
 func (f *strandedFile) dropStoredRuns() {
+	all := slices.Clone(f.runs)
 	f.runs = slices.DeleteFunc(f.runs, func(run author.Run) bool {
 		overlaps := func(e extent.Extent) bool { return run.Range.Overlaps(extent.At(e.Off, len(e.Data))) }
-		return !f.unstored || f.recoverable || !run.Attrs && !slices.ContainsFunc(f.data, overlaps)
+		cutsOff := func(later author.Run) bool {
+			return later.Attrs && later.At > run.At && later.Range.Overlaps(run.Range)
+		}
+		needed := run.Attrs || slices.ContainsFunc(f.data, overlaps) || slices.ContainsFunc(all, cutsOff)
+		return !f.unstored || f.recoverable || !needed
 	})
 }
 
@@ -19,36 +25,33 @@ func (f *strandedFile) dropStoredRuns() {
 // stored data, which depend on no other change.
 func (f *strandedFile) hasDue() bool { return f.unstored && (f.due > f.restored || len(f.runs) == 0) }
 
-// dataOf returns the data of runs[from:to]. A byte belongs to the first run that spans it, or else to the last.
-func (f *strandedFile) dataOf(from, to int) (data extent.List) {
+// dataOf returns what turns the file after runs[:from] into the file after runs[:to]. Bytes that no run
+// spans go with the last.
+func (f *strandedFile) dataOf(from, to int) extent.List {
 	ranges := make([]extent.Range, to)
 	for i := range ranges {
 		ranges[i] = f.runs[i].Range
 	}
-	others := ranges[:from]
-	if to < len(f.runs) {
-		others = slices.Concat(others, extent.Whole.Without(ranges))
+	if to == len(f.runs) {
+		return f.data.Within(slices.Concat(ranges[from:], extent.Whole.Without(ranges)))
 	}
-	wanted := extent.Whole.Without(others)
-	for _, e := range f.data {
-		for _, r := range wanted {
-			if off, end := max(r.Off, e.Off), min(r.End, e.End()); off < end {
-				data = append(data, extent.Extent{Off: off, Data: e.Data[off-e.Off : end-e.Off]})
-			}
-		}
-	}
-	return data
+	data := f.data.Within(ranges[from:]).Within([]extent.Range{extent.Between(0, f.runs[to-1].Size)})
+	return f.overwrites.Before(f.runs[to].At, data)
 }
 
-// lostRuns returns the first run that is covered, and all after it. It includes those that they have
-// overwritten, whose data the buffer no longer has.
-func lostRuns(runs []author.Run, covered func(author.Run) bool) []author.Run {
+// lostRuns returns the first run that is not due and is covered, and all after it. It includes those that
+// they have truncated or overwritten, if the earlier data is not known.
+func (f *strandedFile) lostRuns(covered func(author.Run) bool) []author.Run {
+	runs := f.runs[f.due:]
 	first := slices.IndexFunc(runs, covered)
 	if first < 0 {
 		return nil
 	}
 	for i := first - 1; i >= 0; i-- {
-		if slices.ContainsFunc(runs[first:], func(later author.Run) bool { return later.Range.Overlaps(runs[i].Range) }) {
+		destroys := func(later author.Run) bool {
+			return later.Range.Overlaps(runs[i].Range) && (later.Attrs || !f.overwrites.Complete(later.At))
+		}
+		if slices.ContainsFunc(runs[first:], destroys) {
 			first = i
 		}
 	}

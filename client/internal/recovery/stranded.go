@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"syscall"
@@ -32,9 +31,10 @@ type strandedFile struct {
 	set               wire.SetMask // of attr, what the rank has not got
 	truncSeq, timeSeq uint32
 
-	runs     []author.Run // that have left data or attr
-	due      int          // so many of them precede every loss
-	restored int          // and so many are in the buffer again
+	runs       []author.Run // that have left data or attr
+	overwrites author.Overwrites
+	due        int // so many of them precede every loss
+	restored   int // and so many are in the buffer again
 
 	unstored    bool // data or set are still to be written back, or a write was in flight
 	recoverable bool // no loss is to be reported: the rank finds the size in the objects
@@ -65,6 +65,7 @@ func (r *reclaim) strand(in *inode.Inode) {
 		f.rank = r.ranks[in.At]
 		f.data = in.Buffer.All()
 		f.runs = in.Runs()
+		f.overwrites = in.Overwrites()
 		f.attr, f.set = in.Attr, in.Dirty.Mask()
 		f.truncSeq, f.timeSeq = in.TruncSeq, in.TimeSeq
 		f.unstored = unstored || baseless
@@ -173,8 +174,7 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 	}
 	f.restored = f.due
 	if f.restored < len(f.runs) {
-		largest := slices.MaxFunc(f.runs[:f.restored], func(a, b author.Run) int { return cmp.Compare(a.Size, b.Size) })
-		attr.Size = min(attr.Size, largest.Size)
+		attr.Size = f.runs[f.restored-1].Size
 	} else {
 		f.data, f.unstored = nil, false
 		if f.baseless && in.Mapping.HasBaseless() {
@@ -209,6 +209,7 @@ func (r *reclaim) lose(f *strandedFile) {
 	if f.unstored && !f.discarded {
 		for _, run := range f.runs[f.restored:] {
 			r.cut(run.By, run.At)
+			r.losers[loser{run.By, in}] = true
 		}
 	}
 	switch rest := f.dataOf(f.restored, len(f.runs)); {

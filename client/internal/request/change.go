@@ -11,6 +11,7 @@ import (
 type change struct {
 	attributed bool
 	intent     op.Intent
+	follows    author.Order // the last change before the call was made
 	order      author.Order // 0: the program has no answer yet
 }
 
@@ -24,13 +25,13 @@ func changes(code wire.Op) bool {
 
 func (cl *Call) attribute(o *op.Op) {
 	if changes(cl.Req.Op) {
-		cl.change = change{attributed: true, intent: o.Intent()}
+		cl.change = change{attributed: true, intent: o.Intent(), follows: cl.sender.Env.LastOrder()}
 	}
 }
 
 func (cl *Call) number() {
 	if cl.change.attributed && cl.change.order == 0 {
-		cl.change.order = cl.sender.Env.NextOrder()
+		cl.change.order = cl.sender.Env.NextRequest()
 	}
 }
 
@@ -44,6 +45,13 @@ func (s *Sender) Completed(o *op.Op, r *wire.Request) *Call {
 
 // Author returns who has made an answered change, and when.
 func (cl *Call) Author() (author.Author, author.Order) { return cl.change.intent.By, cl.change.order }
+
+// NoteReached records that a change is durable. It may lack an answer.
+func (cl *Call) NoteReached() {
+	if cl.change.attributed {
+		cl.sender.Env.Reached.Note(cl.change.intent.By, cl.change.follows)
+	}
+}
 
 // refused fails an unanswered change that is not admitted. The caps that it would have released go alone.
 func (cl *Call) refused(to *session.Session) bool {

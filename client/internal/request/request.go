@@ -72,11 +72,20 @@ func Of(cl *session.Call) *Call { return cl.Owner.(*Call) }
 
 func (cl *Call) Answered(o *op.Op, m *wire.Reply) {
 	cl.number()
+	if m.Errno == 0 && !m.Early {
+		cl.NoteReached()
+	}
 	cl.sender.Replies.Answered(o, cl, m)
 }
 
-func (cl *Call) Settled(o *op.Op, errno uint32) { cl.sender.Replies.Settled(o, cl, errno) }
-func (cl *Call) Replayed(o *op.Op)              { cl.sender.Replies.Replayed(o, cl) }
+func (cl *Call) Settled(o *op.Op, errno uint32) {
+	if errno == 0 {
+		cl.NoteReached()
+	}
+	cl.sender.Replies.Settled(o, cl, errno)
+}
+
+func (cl *Call) Replayed(o *op.Op) { cl.sender.Replies.Replayed(o, cl) }
 
 // Replaced records that a rename has moved an inode to a name that may have been in use.
 func (cl *Call) Replaced(by wire.Ino) { cl.replacer = by }

@@ -153,6 +153,7 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	r.reportLosses(evicted)
 	r.state.Clean, r.Env.State, r.Sessions.Resumer = false, r.state, nil
 	r.restoreHolders()
+	r.Env.Stops.MirrorIn(r.state)
 	if unlocks := r.restoreLocks(); evicted {
 		r.Env.Log.Error().Stringer("instance", r.Sessions.Instance).
 			Msg("the session cannot be resumed: the mount goes on without its file locks")

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
@@ -65,6 +66,8 @@ type flight struct {
 	in           *inode.Inode
 	life         uint64
 	barrier      wire.Epoch
+	by           author.Author // of the file's last write before the launch
+	at           author.Order
 	awaitedSince int64 // it was refused while somebody waited; 0: it was not
 }
 
@@ -135,7 +138,11 @@ func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
 		in.Dirty.DataLaunched()
 		in.Inline.Forbid()
 		w.Flights.Add(1)
-		w.queue(&w.outbox, &flight{Flight: in.Buffer.Launch(ob), in: in, life: w.Sessions.Life, barrier: w.Store.Barrier()})
+		f := &flight{Flight: in.Buffer.Launch(ob), in: in, life: w.Sessions.Life, barrier: w.Store.Barrier()}
+		if !in.Stranded { // a reclaim puts back only a part of the history
+			f.by, f.at = in.LatestWrite()
+		}
+		w.queue(&w.outbox, f)
 	}
 }
 
@@ -206,6 +213,7 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 	n, again := in.Buffer.Land(f.Flight)
 	if err == nil {
 		w.StoredAt.Store(w.Env.Now())
+		w.Env.Reached.Note(f.by, f.at)
 		in.Cap.NoteProgress()
 	} else {
 		w.Losses.Writes(in, in.Path(), uint64(n), err)

@@ -56,18 +56,24 @@ func mover(t *trial) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	restart := pick(t, "rm -f out/scratch; rmdir --ignore-fail-on-non-empty out; mkdir -p out", "mkdir out/2 out/6")
-	early, late := "move(1, 2, 3, 4)", ""
-	if t.Rand.IntN(2) == 0 { // the host's cache has expired by the time of the deletion
-		early, late = "copy(2)", "delete(2)"
+	early, late, afterwards := "copy(2)", "", ""
+	switch t.Rand.IntN(3) {
+	case 0:
+		early = "move(1, 2, 3, 4)"
+	case 1: // the host's cache has expired by the time of the deletion
+		late = "delete(2)"
+	default:
+		afterwards = "delete(2)"
 	}
-	t.note("%s beside %q", early, restart)
+	t.note("%q, %q and %q beside %q", early, late, afterwards, restart)
 	t.outage(func() { first.send(early) }, func() {
 		t.on(t.other, restart+"; sync out .")
 		first.send(late)
-		time.Sleep(2 * time.Second) // the call must begin before the return
+		time.Sleep(2 * time.Second) // the call should begin before the return
 	})
 	first.answer()
 	first.answer()
+	first.try(afterwards)
 	for n := 5; n <= movedFiles; n++ {
 		first.try(fmt.Sprintf("move(%d)", n))
 	}

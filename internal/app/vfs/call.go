@@ -47,7 +47,7 @@ func (s *Session) Do(name string, op func(*Call) error) error {
 
 // BeginAs begins a call for another user, as a server does. End must follow.
 func (s *Session) BeginAs(name string, creds perm.Creds) (*Call, error) {
-	return s.begin(name, client.Caller{UID: creds.UID, GID: creds.GID, PID: s.caller.PID}, creds)
+	return s.begin(name, client.Caller{UID: creds.UID, GID: creds.GID, PID: s.caller.PID, Serves: true}, creds)
 }
 
 func (s *Session) begin(name string, k client.Caller, creds perm.Creds) (*Call, error) {

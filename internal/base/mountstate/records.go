@@ -149,6 +149,14 @@ type Holder struct {
 	Lost                 bool // the program may change nothing
 }
 
+// Stop is a program that has lost a change, and so may not destroy older files.
+type Stop struct {
+	File                 wire.Ino  // whose close reports the loss, and ends the stop; 0: none
+	At                   wire.Time // files that were made before it are protected
+	UID, Thread, Session uint32    // Thread is 0 if the process had ended
+	OfHost               bool      // Session is one of this host
+}
+
 // LockOwner is an owner of range locks that may be the open file itself.
 type LockOwner struct{ Handle, Owner uint64 }
 

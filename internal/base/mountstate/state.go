@@ -28,11 +28,14 @@ const (
 	inSnapshotsAt = headerBytes / 2
 	inotifyAt     = headerBytes / 4 * 3
 	holdersAt     = headerBytes / 8 * 7
+	stopsAt       = holdersAt + 4
 	// The file is sparse. After the header's, it has one region for each table.
 	regions     = 7
 	regionBytes = 1 << 40
 	// The holders lie in the upper half of the header's region, which the state of every version has.
 	holdersStart = regionBytes / 2
+	// The stops, which are few, lie below them.
+	stopsStart = regionBytes / 4
 )
 
 // State is the state of one mount.
@@ -51,8 +54,10 @@ type State struct {
 	// WatchedNames lies after the other regions. Only a mount with the option inotify uses it.
 	WatchedNames Table[WatchedName]
 	Holders      Table[Holder]
+	Stops        Table[Stop]
 
 	holderChunks *uint32
+	stopChunks   *uint32
 	fd           int
 }
 
@@ -101,7 +106,8 @@ func mapHeader(fd int) (*State, error) {
 		return nil, fmt.Errorf("map the mount's state: %w", err)
 	}
 	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), InSnapshots: (*InSnapshots)(unsafe.Pointer(&b[inSnapshotsAt])),
-		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), holderChunks: (*uint32)(unsafe.Pointer(&b[holdersAt])), fd: fd}, nil
+		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), holderChunks: (*uint32)(unsafe.Pointer(&b[holdersAt])),
+		stopChunks: (*uint32)(unsafe.Pointer(&b[stopsAt])), fd: fd}, nil
 }
 
 // LiveRoot is the directory of the live tree at or above the mount's root.
@@ -116,6 +122,7 @@ func (s *State) Load() {
 	}
 	s.WatchedNames.load(region{fd: s.fd, start: (regions + 1) * regionBytes, count: &s.Inotify.Chunks})
 	s.Holders.load(region{fd: s.fd, start: holdersStart, count: s.holderChunks})
+	s.Stops.load(region{fd: s.fd, start: stopsStart, count: s.stopChunks})
 }
 
 // FD returns the descriptor to pass to a successor.

@@ -102,6 +102,9 @@ func TestLayoutIsFrozen(t *testing.T) {
 	if sizes != [...]uintptr{96, 296, 40} {
 		t.Errorf("the records of inodes, files and holders have %d bytes: raise Version", sizes)
 	}
+	if size := reflect.TypeFor[Stop]().Size(); size != 40 {
+		t.Errorf("the record of a stop has %d bytes: raise Version", size)
+	}
 	digests := map[int]string{1: "b54bc68577dd2e1d"}
 	if got := fmt.Sprintf("%.8x", sha256.Sum256([]byte(layout))); got != digests[Version] {
 		t.Errorf("the layout has digest %s: raise Version, and convert the released ones in Load", got)

@@ -10,6 +10,11 @@ const (
 	Sync = "ceph.mount.sync"
 	// Lost, of a directory, is the JSON of what the mount has lost of the caller's changes below it.
 	Lost = "ceph.mount.lost"
+	// Accept, of any live inode, lets the reading program destroy older files again after it has lost
+	// changes. It reads as 1.
+	Accept = "ceph.mount.accept"
+	// AcceptAll is Accept for all programs of the reading user, or for an administrator those of all users.
+	AcceptAll = "ceph.mount.accept_all"
 	// Limits, of any live inode, is a JSON list of Limit.
 	Limits = "ceph.quota.effective"
 	// HasUser, of a directory and followed by a uid, reads as 0 if that user has nothing there, and else as 1.
