@@ -80,16 +80,6 @@ func (p *pg) damageOf(name string) wire.Damage {
 	}
 }
 
-// mayReturn reports whether an OSD that is away may have data that an object lacks.
-func (p *pg) mayReturn(name string) bool { return p.coder.MayReturn(name) || p.repairs.MayReturn(name) }
-
-// mayLoseAwaited is true for an administrator's repairs, and for the writes of a rank, which would
-// stop if it could not append to its journal.
-func (q *op) mayLoseAwaited() bool {
-	writes := func(step wire.ObjOp) bool { return step.Kind == wire.ObjWrite || step.Kind == wire.ObjAppend }
-	return q.inst.Kind == wire.KindTool || q.inst.Kind == wire.KindMDS && slices.ContainsFunc(q.msg.Ops, writes)
-}
-
 // unreadable is the damage of an object and its layers, by their names.
 type unreadable struct {
 	objects *object.Collection
@@ -136,12 +126,12 @@ func (u *unreadable) revived(name string) []wire.Extent {
 }
 
 // readUnreadable answers ObjUnreadable, or returns false if it must wait. With Excl the step fails
-// while the lost data may still return. More in its result says that the other data may be outdated.
+// while lost shards may still return. More in its result says that the other data may be outdated.
 func (p *pg) readUnreadable(q *op) bool {
 	m := q.msg
 	h, headErr := p.objects.Head(m.Object)
 	u := p.findUnreadable(m.Object, h)
-	undecided := m.Ops[0].Excl && slices.ContainsFunc(u.names, p.mayReturn)
+	undecided := m.Ops[0].Excl && slices.ContainsFunc(u.names, p.coder.MayReturn)
 	w := p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) {
 		outdated := false
 		v, err := layers.At(s, m.Object, h, cmp.Or(m.Snap, math.MaxUint64))

@@ -20,7 +20,6 @@ func (p *pg) abandon() {
 }
 
 // mayDelete reports whether the local copy is of no use, except for the objects that the release keeps.
-// A nearly full disk does not wait for the read-back.
 func (p *pg) mayDelete() bool {
 	if p.removed {
 		return true
@@ -29,7 +28,7 @@ func (p *pg) mayDelete() bool {
 		return false
 	}
 	a := p.release.Answer()
-	return p.objects.Count() == 0 || !a.KeepAll && (a.ReadBack || !p.o.space.StaysBelowNearFull(0))
+	return p.objects.Count() == 0 || !a.KeepAll && a.ReadBack
 }
 
 // isSurplus reports whether the PG has all its members without this OSD. It waits for StrayNs, so that

@@ -46,9 +46,7 @@ func (p *pg) fromReplica(from wire.OSDID, ev *Event) {
 	case *wire.ReconState:
 		p.peering.OnState(from, m)
 	case *wire.LearnReq:
-		if p.standing.MayReplace(from, m.Committed) && p.source.OnLearnReq(ev.From, m) {
-			p.touch()
-		}
+		p.onLearnReq(from, ev.From, m)
 	case *wire.CopyNext:
 		p.source.OnCopyNext(from, m)
 	case *wire.CopyGet:
@@ -58,10 +56,21 @@ func (p *pg) fromReplica(from wire.OSDID, ev *Event) {
 	case *wire.ScrubMap:
 		p.scrubs.OnMap(from, m)
 	case *wire.ObjFetched:
-		p.repairs.OnFetched(m, ev.Data)
+		p.repairs.OnFetched(from, m, ev.Data)
 	case *wire.ObjBad:
 		p.repairs.OnBad(from, m)
 	}
+}
+
+// onLearnReq starts a learner, unless that could overwrite the best copy of something.
+func (p *pg) onLearnReq(from wire.OSDID, inst wire.Instance, m *wire.LearnReq) {
+	if !p.standing.MayReplace(from, m.Committed) || p.repairs.AskLearner(from) || !p.source.OnLearnReq(inst, m) {
+		return
+	}
+	how, missing := p.source.Progress(p.set.Peer(from))
+	p.scrubs.LearnerStarted(how == "copy" && missing > 0)
+	p.repairs.SearchAgain()
+	p.touch()
 }
 
 func (p *pg) fromPrimary(ev *Event) {

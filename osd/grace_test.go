@@ -137,7 +137,7 @@ func TestAWriteIsAcknowledgedOnce(t *testing.T) {
 	}
 	for _, s := range sends {
 		o := w.osds[s.To]
-		o.Step(&Event{Kind: EvPeer, Now: w.now, From: inst(0), Msg: s.Msg, Data: []byte("!"), Sums: []uint32{}})
+		o.Step(&Event{Kind: EvPeer, Now: w.now, From: inst(0), Msg: s.Msg, Data: slices.Concat(s.Data...), Sums: []uint32{}})
 		if e := o.Flush(); len(e.Sends) != 0 {
 			t.Errorf("osd.%d says %+v before anything is durable", s.To, e.Sends[0].Msg)
 		}

@@ -2,11 +2,11 @@ package osd
 
 import (
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"strings"
 	"testing"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/repair"
@@ -63,25 +63,94 @@ func (w *trio) wantErrno(r request, want uint32) {
 	}
 }
 
-func TestABadBlockIsNeitherCutNorCopiedWhileADownOSDMayHaveIt(t *testing.T) {
-	snapshot := &wire.Keep{ID: 7}
-	for name, r := range map[string]request{
-		"truncation within the block": {aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: badBlockAt + 1}},
-		"overwrite after a snapshot":  {aMount, snapshot, writeStep(badBlockAt, badBlockEnd-badBlockAt)},
-		"copy into a clone":           {aMount, nil, wire.ObjOp{Kind: wire.ObjUnreadable, Excl: true}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := withLastCopyAway(t)
-			w.wantErrno(r, object.EIO)
-			w.learning(3)
-			w.run(60)
-			w.wantContent("o", []byte(threeBlocks))
-			w.wantErrno(r, 0)
-		})
+var (
+	cutBadBlock      = request{aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: badBlockAt + 2}}
+	overwriteKeeping = request{aMount, &wire.Keep{ID: 7}, writeStep(badBlockAt, badBlockEnd-badBlockAt)}
+)
+
+func TestABlockThatWasCutIsRepaired(t *testing.T) {
+	for _, zeros := range []int{0, 10, 9000} {
+		w := withLastCopyAway(t)
+		w.wantErrno(cutBadBlock, 0)
+		want := append([]byte(threeBlocks[:cutBadBlock.step.Off]), make([]byte, zeros)...)
+		w.wantErrno(request{aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: uint64(len(want))}}, 0)
+		w.learning(3)
+		w.run(60)
+		w.wantContent("o", want)
 	}
 }
 
-var cutBadBlock = request{aRank, nil, wire.ObjOp{Kind: wire.ObjTruncate, Off: badBlockAt + 1}}
+// wantLayerRepaired checks that the primary has the second block of "o" in the layer of a snapshot.
+func (w *trio) wantLayerRepaired(primary int, id wire.SnapID) {
+	w.t.Helper()
+	if !w.stores[primary].Holds(wire.LayerName(id, "o"), badBlockAt, []byte(threeBlocks[badBlockAt:badBlockEnd])) {
+		w.t.Error("the snapshot has lost the block")
+	}
+}
+
+func TestASnapshotIsRepairedFromTheHeadOfAnOSDThatWasAway(t *testing.T) {
+	t.Run("although the first answers are lost", func(t *testing.T) {
+		w := withLastCopyAway(t)
+		w.wantErrno(overwriteKeeping, 0)
+		w.lose = func(_ wire.OSDID, m wire.Message) bool { return m.WireType() == wire.TObjFetched }
+		w.learning(3)
+		w.run(60)
+		w.lose = nil
+		w.run(60)
+		w.wantLayerRepaired(0, 7)
+		w.wantLayerRepaired(2, 7)
+		w.wantContent("o", []byte(threeBlocks[:badBlockAt]+string(overwriteKeeping.step.Data)+threeBlocks[badBlockEnd:]))
+	})
+	t.Run("after a restart", func(t *testing.T) {
+		w := withLastCopyAway(t)
+		w.wantErrno(overwriteKeeping, 0)
+		for i := range w.osds {
+			w.startFrom(i, w.stores[i].Image())
+		}
+		w.learning(3)
+		w.run(100)
+		w.wantLayerRepaired(0, 7)
+	})
+	t.Run("after its layer was merged into an older one", func(t *testing.T) {
+		w := withLastCopyAway(t)
+		w.wantErrno(overwriteKeeping, 0)
+		w.wantErrno(request{aRank, nil, wire.ObjOp{Kind: wire.ObjTrim, Off: 7, Len: 5}}, 0)
+		w.learning(3)
+		w.run(100)
+		w.wantLayerRepaired(0, 5)
+	})
+}
+
+func TestAWriteWaitsForTheAnswerOfAMemberThatMayHaveTheBlock(t *testing.T) {
+	w := newTrio(t)
+	w.put("o", threeBlocks)
+	for _, store := range w.stores[:2] {
+		store.DamageAt(testPG, "o", badBlockAt, 1)
+	}
+	answers := 0
+	w.lose = func(_ wire.OSDID, m wire.Message) bool {
+		if f, ok := m.(*wire.ObjFetched); ok && !f.Bad {
+			answers++
+			return answers == 1
+		}
+		return false
+	}
+	w.wantErrno(overwriteKeeping, 0)
+	w.wantLayerRepaired(0, 7)
+}
+
+func TestAWriteSearchesForABlockThatWentBadAfterTheLastSearch(t *testing.T) {
+	w := withLastCopyAway(t)
+	w.stores[0].DamageAt(testPG, "o", 0, 1)
+	w.wantErrno(request{aMount, &wire.Keep{ID: 7}, writeStep(0, badBlockAt)}, 0)
+	if !w.stores[0].Holds(wire.LayerName(7, "o"), 0, []byte(threeBlocks[:badBlockAt])) {
+		t.Error("the snapshot lacks the block that a member had")
+	}
+}
+
+func TestACloneLearnsWhatItCannotCopyWhileAnOSDIsDown(t *testing.T) {
+	withLastCopyAway(t).wantErrno(request{aMount, nil, wire.ObjOp{Kind: wire.ObjUnreadable, Excl: true}}, 0)
+}
 
 func (w *trio) hasGoodBlock(i int) bool {
 	return w.stores[i].Holds("o", badBlockAt, []byte(threeBlocks[badBlockAt:badBlockEnd]))
@@ -107,10 +176,19 @@ func TestAnOlderVersionRepairsABlock(t *testing.T) {
 	}
 }
 
+// failFetches makes every OSD answer that it cannot read the pieces.
+func failFetches(_ wire.OSDID, m wire.Message) (lose bool) {
+	if f, ok := m.(*wire.ObjFetched); ok {
+		f.Bad = true
+		f.Object.Absent = true
+	}
+	return false
+}
+
 func TestALearnerKeepsABlockThatItsCopyLacks(t *testing.T) {
 	w := withLastCopyAway(t)
 	w.wantErrno(request{aMount, nil, writeStep(0, 1)}, 0)
-	w.lose = func(_ wire.OSDID, m wire.Message) bool { return m.WireType() == wire.TObjFetched }
+	w.lose = failFetches
 	w.learning(3)
 	w.run(100)
 	newest, _ := w.stores[0].Stat(testPG, "o")
@@ -119,22 +197,72 @@ func TestALearnerKeepsABlockThatItsCopyLacks(t *testing.T) {
 	}
 }
 
-func TestAnOverwrittenBlockIsNotRepairedWithItsOldContent(t *testing.T) {
-	sealed := func(s string) string {
-		sum := crc32.Checksum([]byte(s), crc32.MakeTable(crc32.Castagnoli))
-		return string(binary.LittleEndian.AppendUint32([]byte(s), sum))
+// sealed appends a CRC32C. With one seed, all such records of one length have the same CRC32C.
+func sealed(seed uint32, s string) string {
+	sum := crc32.Update(seed, crc32.MakeTable(crc32.Castagnoli), []byte(s))
+	return string(binary.LittleEndian.AppendUint32([]byte(s), sum))
+}
+
+func TestABlockThatEndsInItsOwnCRCIsRepairedAfterAWrite(t *testing.T) {
+	page := sealed(0, threeBlocks[:4092])
+	w := newTrio(t)
+	w.put("o", page+page)
+	w.away(2)
+	w.wantErrno(request{aMount, nil, writeStep(0, 4096)}, 0)
+	for _, store := range w.stores[:2] {
+		store.DamageAt(testPG, "o", badBlockAt, 1)
 	}
-	for older, newer := range map[string]string{"older": "newer", sealed("older"): sealed("newer")} {
+	w.learning(3)
+	w.run(100)
+	w.wantContent("o", append(make([]byte, 4096), page...))
+}
+
+func TestAKeyIsRepairedAfterAWriteOfAnother(t *testing.T) {
+	set := func(key, value string) wire.ObjOp {
+		return wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: []wire.KV{{Key: key, Val: []byte(value)}}}
+	}
+	for _, keep := range []*wire.Keep{nil, {ID: 7}} {
 		w := newTrio(t)
-		w.put("o", older)
+		w.wantErrno(request{aRank, nil, set("kept", "old")}, 0)
+		w.wantErrno(request{aRank, nil, set("changed", "old")}, 0)
 		w.away(2)
-		w.put("o", newer)
+		w.wantErrno(request{aRank, nil, set("changed", "new")}, 0)
+		for _, store := range w.stores[:2] {
+			store.DamageOmap(testPG, "o", "kept")
+			store.DamageOmap(testPG, "o", "changed")
+		}
+		holder, want := "o", "old"
+		if keep != nil {
+			w.wantErrno(request{aRank, keep, set("kept", "new")}, 0)
+			holder, want = wire.LayerName(keep.ID, "o"), "\x01old"
+		}
+		w.learning(3)
+		w.run(100)
+		if got, err := w.stores[0].OmapGet(testPG, holder, []string{"kept"}); err != nil || string(got[0].Val) != want {
+			t.Errorf("%s has %q, %v", holder, got, err)
+		}
+		if got, err := w.stores[0].OmapGet(testPG, "o", []string{"changed"}); err == nil {
+			t.Errorf("the overwritten key has %q", got)
+		}
+	}
+}
+
+func TestAnOverwrittenBlockIsNotRepairedWithItsOldContent(t *testing.T) {
+	for older, newer := range map[string]string{
+		"older":             "newer",
+		sealed(0, "older"):  sealed(0, "newer"),
+		sealed(99, "older"): sealed(99, "newer"),
+	} {
+		w := newTrio(t)
+		w.put("o", older+threeBlocks)
+		w.away(2)
+		w.wantErrno(request{aMount, nil, wire.ObjOp{Kind: wire.ObjWrite, Data: []byte(newer), DataLen: uint32(len(newer))}}, 0)
 		w.stores[0].Damage(testPG, "o")
 		w.stores[1].Damage(testPG, "o")
 		w.learning(3)
 		w.run(200)
 		if got, errno := w.get("o"); errno != object.EIO {
-			t.Errorf("%q reads as %q", newer, got)
+			t.Errorf("%q reads as %.9q", newer, got)
 		}
 	}
 }
@@ -181,7 +309,7 @@ func TestAFormerMemberKeepsWhatCannotBeReadBack(t *testing.T) {
 	if unread, _ := w.osds[2].ReadBack(); unread != 1 {
 		t.Errorf("%d PGs are unread", unread)
 	}
-	w.lose = func(_ wire.OSDID, m wire.Message) bool { return m.WireType() == wire.TObjFetched }
+	w.lose = failFetches
 	w.run(800)
 	if _, damaged := w.osds[2].ReadBack(); damaged != 1 || w.stores[2].Count(testPG) != 1 || !w.hasGoodBlock(2) {
 		t.Fatalf("it has %d objects, and %d PGs need them", w.stores[2].Count(testPG), damaged)
@@ -190,6 +318,45 @@ func TestAFormerMemberKeepsWhatCannotBeReadBack(t *testing.T) {
 	w.run(200)
 	if !w.hasGoodBlock(0) || len(w.stores[2].PGs()) > 0 {
 		t.Errorf("repaired: %v; the former member has %v", w.hasGoodBlock(0), w.stores[2].PGs())
+	}
+}
+
+func TestANearlyFullFormerMemberWaitsForTheReadBack(t *testing.T) {
+	w := withStray(t)
+	_, used := w.stores[2].Space()
+	w.stores[2].SetTotal(used)
+	w.lose = func(_ wire.OSDID, m wire.Message) bool { return m.WireType() == wire.TScrubMap }
+	w.run(800)
+	if !w.hasGoodBlock(2) && !w.hasGoodBlock(0) {
+		t.Error("the last good copy is deleted")
+	}
+}
+
+func TestANewCopyCountsAsUnreadUntilItIsReadBack(t *testing.T) {
+	w := newTrio(t)
+	w.put("o", threeBlocks)
+	w.away(2)
+	w.startFrom(2, NewMemStore(w.stores[2].UUID()))
+	for i := range 9*w.osds[0].env.LogKeep + 100 { // so that the learner is filled by copy
+		w.put("filler", fmt.Sprint(i))
+	}
+	w.learning(3)
+	w.run(60)
+	w.stores[2].DamageAt(testPG, "o", badBlockAt, 1)
+	for i := range w.osds {
+		w.startFrom(i, w.stores[i].Image())
+	}
+	w.configure(4, []wire.OSDID{2, 0, 1})
+	w.run(30)
+	if unread, _ := w.osds[2].ReadNewCopies(); unread != 1 {
+		t.Errorf("after a restart, the new primary counts %d unread PGs", unread)
+	}
+	w.run(60)
+	if unread, damaged := w.osds[2].ReadNewCopies(); unread+damaged > 0 || !w.hasGoodBlock(2) {
+		t.Errorf("%d PGs are unread and %d damaged; repaired: %v", unread, damaged, w.hasGoodBlock(2))
+	}
+	if w.osds[0].pgs[testPG].scrubs.Unread() {
+		t.Error("another primary would read it again")
 	}
 }
 
@@ -228,24 +395,6 @@ func TestADownOSDPreventsNoRemedyForABadBlock(t *testing.T) {
 func TestADownOSDStopsNoJournalAndNoRepair(t *testing.T) {
 	withLastCopyAway(t).wantErrno(request{aRank, nil, writeStep(uint64(len(threeBlocks)), 1)}, 0)
 	withLastCopyAway(t).wantErrno(request{aTool, nil, lostdata.RevivedStep()}, 0)
-}
-
-func TestACutResumesWhenTheDownOSDIsRemoved(t *testing.T) {
-	w := withLastCopyAway(t)
-	w.changeMap(func(m *clustermap.OSDMap, _ *clustermap.Coding) { delete(m.OSDs, 2) })
-	w.run(300)
-	w.wantErrno(cutBadBlock, 0)
-}
-
-func TestACutFailsUntilTheReturnedOSDHasAnswered(t *testing.T) {
-	w := withLastCopyAway(t)
-	w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 2 }
-	w.learning(3)
-	w.run(300)
-	w.wantErrno(cutBadBlock, object.EIO)
-	w.lose = nil
-	w.run(300)
-	w.wantContent("o", []byte(threeBlocks))
 }
 
 func TestATruncationWithinABlockThatIsBadEverywhereCommits(t *testing.T) {

@@ -28,6 +28,7 @@ type layerWork struct {
 	results []wire.ObjResult
 	changes []layers.Change
 	muts    []wire.ObjOp
+	unread  object.Want // what the changes copy as damaged
 }
 
 // withLayers returns the outcome of work, or nil if the operation must wait and run again.
@@ -77,8 +78,6 @@ func (p *pg) withLayers(q *op, first object.Access, work func(*layerWork, layers
 		start(object.Outside)
 	case p.repairs.Repair(string(bad)):
 		q.why = whyHeal
-	case q.muts && p.repairs.MayReturn(string(bad)) && !q.mayLoseAwaited():
-		return &layerWork{errno: object.EIO}
 	default:
 		start(object.Salvage)
 	}
@@ -141,7 +140,7 @@ func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
 	if !needed {
 		return nil, true
 	}
-	if w == nil {
+	if w == nil || p.searchesFirst(q, w.unread) {
 		return nil, false
 	}
 	growth := uint64(0)
@@ -160,6 +159,22 @@ func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
 	return w.changes, true
 }
 
+// maxSearches bounds searchesFirst, since no search names a key that rot has changed by its true name.
+const maxSearches = 3
+
+// searchesFirst begins a repair if the last one has not asked for these pieces, which went bad later. The
+// write would discard good copies of them. It reports whether the operation must wait.
+func (p *pg) searchesFirst(q *op, unread object.Want) bool {
+	if unread.Pieces.None() || q.searches == maxSearches || p.repairs.Searched(unread.Name, unread.Pieces) {
+		return false
+	}
+	q.searches++
+	q.layers = nil
+	q.why = whyHeal
+	p.repairs.RepairAgain(unread.Name)
+	return true
+}
+
 // workOnLayers runs the part of a write that concerns layers, if it needs one. See withLayers.
 func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
 	m, head, muts := q.msg, x.Head, x.Muts
@@ -171,6 +186,7 @@ func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
 		mayCopy := p.mayMerge(wire.LayerName(id, m.Object))
 		return p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) {
 			w.changes, w.err = layers.Trim(s, m.Object, head, id, older, mayCopy)
+			w.unread = p.objects.NoteSources(wire.LayerName(id, m.Object), w.changes)
 			if errors.Is(w.err, layers.ErrNoRoom) {
 				w.errno, w.err = object.EAGAIN, nil
 			}
@@ -188,6 +204,7 @@ func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
 	default:
 		return p.withLayers(q, object.InStep, func(w *layerWork, s layers.Store) {
 			w.changes, w.muts, w.err = layers.Preserve(s, m.Object, head, m.Keep, muts)
+			w.unread = p.objects.NoteSources(m.Object, w.changes)
 		}), true
 	}
 }

@@ -50,7 +50,6 @@ type memObj struct {
 	xattrs  map[string][]byte
 	omap    map[string][]byte
 	bad     []bool          // which blocks cannot be read, see Damage (memstore_break.go)
-	marked  map[uint64]bool // the bad blocks that ObjDamage has made so
 	badKeys map[string]bool // of the omap, see DamageOmap
 }
 
@@ -223,7 +222,6 @@ func (p *memPG) clone() *memPG {
 		d := *o
 		d.data, d.blocks, d.bad = bytes.Clone(o.data), slices.Clone(o.blocks), slices.Clone(o.bad)
 		d.xattrs, d.omap, d.badKeys = maps.Clone(o.xattrs), maps.Clone(o.omap), maps.Clone(o.badKeys)
-		d.marked = maps.Clone(o.marked)
 		c.objs[n] = &d
 	}
 	return c
@@ -312,7 +310,7 @@ func applyMemObj(p *memPG, ot *ObjTxn) {
 		case wire.ObjTruncate:
 			o.resize(m.Off)
 		case wire.ObjDamage:
-			o.damage(m.Off, m.Len, true)
+			o.damage(m.Off, m.Len)
 		case wire.ObjZero:
 			o.renew(m.Off, m.Len)
 			end := min(m.Off+m.Len, uint64(len(o.data)))

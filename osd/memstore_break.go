@@ -22,17 +22,13 @@ func (s *MemStore) DamageAt(pg wire.PGID, name string, off, n uint64) {
 	defer s.mu.Unlock()
 	for _, m := range []map[wire.PGID]*memPG{s.cur, s.dur} {
 		if p := m[pg]; p != nil && p.objs[name] != nil {
-			p.objs[name].damage(off, n, false)
+			p.objs[name].damage(off, n)
 		}
 	}
 }
 
-func (o *memObj) damage(off, n uint64, mark bool) {
-	if o.marked == nil {
-		o.marked = map[uint64]bool{}
-	}
+func (o *memObj) damage(off, n uint64) {
 	for b := off / memBlock; b < uint64(len(o.bad)) && b*memBlock < off+n; b++ {
-		o.marked[b] = mark || o.bad[b] && o.marked[b]
 		o.bad[b] = true
 	}
 }
@@ -169,23 +165,6 @@ func (s *MemStore) Image() *MemStore {
 	return image
 }
 
-// BlockSum returns the checksum that the block at off should have. It reports false for a hole.
-func (s *MemStore) BlockSum(pg wire.PGID, name string, off uint64) (uint32, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	o, b := s.obj(pg, name), off/memBlock
-	if o == nil || off >= uint64(len(o.data)) || !o.blocks[b] {
-		return 0, false
-	}
-	var padded [memBlock]byte
-	copy(padded[:], o.data[b*memBlock:])
-	sum := wire.SumBlocks(nil, padded[:])[0]
-	if o.bad[b] && o.marked[b] {
-		return ^sum, true
-	}
-	return sum, true
-}
-
 // Holds reports whether a crash would leave these bytes readable in an object of any PG; for tests.
 func (s *MemStore) Holds(name string, off uint64, data []byte) bool {
 	s.mu.Lock()
@@ -197,4 +176,28 @@ func (s *MemStore) Holds(name string, off uint64, data []byte) bool {
 		}
 	}
 	return false
+}
+
+// HoldsKey is Holds for a pair of an omap.
+func (s *MemStore) HoldsKey(name, key string, value []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.dur {
+		if o := p.objs[name]; o != nil && !o.badKeys[key] && bytes.Equal(o.omap[key], value) {
+			return true
+		}
+	}
+	return false
+}
+
+// ChangeKey is DamageOmap for rot in the key itself; for tests.
+func (s *MemStore) ChangeKey(pg wire.PGID, name, key, changed string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range []map[wire.PGID]*memPG{s.cur, s.dur} {
+		if p := m[pg]; p != nil && p.objs[name] != nil && p.objs[name].omap[key] != nil {
+			delete(p.objs[name].omap, key)
+			p.objs[name].damageKey(changed)
+		}
+	}
 }

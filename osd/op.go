@@ -28,6 +28,7 @@ type op struct {
 
 	overtaken bool // by a write, before its read outside the core began
 	layers    *layerWork
+	searches  int // repairs that it has begun for pieces that its layers must take
 	shards    *shardFetch
 	direct    *coder.DirectWrite
 	ticket    *throttle.Ticket[wire.Instance] // of a large write

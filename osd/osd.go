@@ -91,6 +91,10 @@ const (
 	FaultPrimaryAlwaysWins = Fault(env.PrimaryAlwaysWins) // a primary whose disk has forgotten writes overwrites the others (R10)
 	FaultRepairByVersion   = Fault(env.RepairByVersion)   // only a copy of the same version repairs a block (R11)
 	FaultNoReadBack        = Fault(env.NoReadBack)        // a former member deletes its copy without asking (R12)
+	FaultHistoryIgnored    = Fault(env.HistoryIgnored)    // an older copy repairs a block or key that was written since (R11)
+	FaultNoSources         = Fault(env.NoSources)         // a layer does not record where its unreadable pieces are from (R11)
+	FaultKeysTrusted       = Fault(env.KeysTrusted)       // a bad pair is repaired only by its key, which may have changed
+	FaultShardsFailWhole   = Fault(env.ShardsFailWhole)   // one bad block makes a whole shard unusable
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.

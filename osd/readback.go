@@ -25,7 +25,7 @@ func (o *OSD) onPing(from wire.OSDID, m *wire.OSDPing) {
 }
 
 func (p *pg) answerStray(from wire.OSDID, q *wire.StrayQuery) {
-	a := &wire.StrayAnswer{PG: p.id, Interval: q.Interval, ReadBack: p.scrubs.WantReadBack(), Keep: p.repairs.Suspects()}
+	a := &wire.StrayAnswer{PG: p.id, Interval: q.Interval, ReadBack: p.scrubs.WantReadBack(), Keep: p.repairs.Needed()}
 	if !p.standing.MayReplace(from, q.Committed) || len(a.Keep) > repair.MaxListed {
 		a.Keep = nil
 		a.KeepAll = true
@@ -82,6 +82,24 @@ func (o *OSD) ReadBack() (unread, damaged int) {
 		case !a.ReadBack:
 			unread++
 		case a.KeepAll || slices.ContainsFunc(a.Keep, has):
+			damaged++
+		}
+	}
+	return unread, damaged
+}
+
+// ReadNewCopies has those PGs read back that this OSD leads and that have a new copy. It counts the PGs
+// that wait for this, and the others that lack a good copy of something.
+func (o *OSD) ReadNewCopies() (unread, damaged int) {
+	for _, p := range o.order {
+		switch {
+		case !p.primary():
+		case p.scrubs.Unread():
+			if p.set.Active && len(p.set.Learners) == 0 {
+				p.scrubs.WantReadBack()
+			}
+			unread++
+		case len(p.repairs.Suspects()) > 0:
 			damaged++
 		}
 	}

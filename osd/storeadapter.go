@@ -41,19 +41,6 @@ func (s objectStore) Start(pg wire.PGID, name string, off, n uint64, room func(i
 	return s.Store.Start(pg, name, off, n, room)
 }
 
-// blockSummer is a Store that knows the CRC32C which a block should have, with zeros after the end of
-// its object. A hole has none. After ObjDamage it is the complement of the CRC of the marked bytes.
-type blockSummer interface {
-	BlockSum(pg wire.PGID, name string, off uint64) (uint32, bool)
-}
-
-func (s objectStore) BlockSum(pg wire.PGID, name string, off uint64) (uint32, bool) {
-	if summer, ok := s.Store.(blockSummer); ok {
-		return summer.BlockSum(pg, name, off)
-	}
-	return 0, false
-}
-
 func (s objectStore) Damaged(pg wire.PGID, c *object.Change) bool {
 	return s.Store.Damaged(pg, (*ObjTxn)(c))
 }

@@ -71,8 +71,6 @@ func (p *pg) admitDamage(q *op, x *object.Result, view *object.View) bool {
 	case p.repairs.Repair(name):
 		q.why = whyHeal
 		return false
-	case p.repairs.CutsAwaited(name, x.Muts) && !q.mayLoseAwaited():
-		x.Errno, x.Muts = object.EIO, nil
 	case x.Errno != 0 || !object.OnlyShortens(x.Muts): // the block at the new end just stays damaged
 		x.Errno, x.Muts = object.EIO, nil
 	}
@@ -110,6 +108,9 @@ func (p *pg) logChanges(q *op, x *object.Result, changes []layers.Change) {
 		}
 		if q.msg.Ops[0].Kind == wire.ObjAcceptLoss {
 			p.repairs.Replaced(c.Name)
+		}
+		if object.AddsSources(c) {
+			p.repairs.Inherited(c.Name)
 		}
 	}
 }
@@ -167,10 +168,10 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	hadLoss := p.lostCount.Counts(name)
 	if e.Changes() {
 		before = p.coder.Changing(name)
+		e.Muts = p.objects.WithHistory(name, e.Version, e.Muts, p.progress())
 		c := e.Change()
 		t.Objs = []object.Change{c}
 		o.space.Spend(object.Growth(c.Muts))
-		p.repairs.Changed(name, c.Muts)
 		if c.Replace || c.Remove {
 			p.repairs.Replaced(name)
 		}
@@ -180,6 +181,17 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	p.coder.Changed(name, before)
 	p.lostCount.Changed(name, hadLoss)
 	p.touch()
+}
+
+// progress says which versions of an object no replica of this interval can still stop at.
+func (p *pg) progress() object.Progress {
+	x := object.Progress{Committed: p.log.Committed(), Everywhere: p.log.Committed()}
+	for _, q := range p.set.Peers {
+		if q.Confirmed && q.Acked.Less(x.Everywhere) {
+			x.Everywhere = q.Acked
+		}
+	}
+	return x
 }
 
 // meetsDamage reports whether an operation reads damaged data, or overwrites a part of it.

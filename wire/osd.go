@@ -444,6 +444,8 @@ type ObjFetch struct {
 	Interval uint64
 	Name     string
 	Lacks    Pieces
+	// Source asks for those pieces of another object, from which the layer Name has taken them.
+	Source string `wire:"optional,6"`
 }
 
 // ObjFetched answers ObjFetch, with those of the pieces that can be read here. Bad: there is none.
@@ -454,6 +456,8 @@ type ObjFetched struct {
 	Bad      bool
 	Patch    bool // pieces, no whole object
 	Object   ObjCopy
+	// For is the Name of the request. It is empty from an OSD that does not know Source.
+	For string `wire:"optional,6"`
 }
 
 // ObjMend (primary to member) replaces an object by a good copy, as of version At of the log, or with

@@ -69,7 +69,7 @@ func (w *World) chaos() {
 			w.log("osd.%d loses its disk", n.id)
 			n.crash()
 			n.store = w.newStore()
-			w.ledger.writeOff(w.ledger.blocks...)
+			w.afterFault()
 			w.revive(n, w.away())
 		}
 	case bFreeze:
@@ -186,7 +186,7 @@ func (w *World) chaos() {
 	w.after(w.between(50*ms, w.calm), w.chaos)
 }
 
-// rot damages an object of n of which another member that is up has a good copy.
+// rot damages an object in each PG of which n is a member, whatever the others have.
 func (w *World) rot(n *node) {
 	for _, id := range w.mon.M.PGIDs() {
 		cfg := w.mon.M.PGs[id]
@@ -198,11 +198,12 @@ func (w *World) rot(n *node) {
 			continue
 		}
 		ob := obs[w.rng.IntN(len(obs))]
-		if !inLedger(ob.Name) && w.goodElsewhere(id, ob, n, nil) {
+		if !inLedger(ob.Name) {
 			w.spoil(n, id, ob.Name)
 			w.res.Rot++
 		}
 	}
+	w.afterFault()
 }
 
 // spoil damages the data of an object, or one pair of its omap, on n; seldom, where the class says so,
@@ -233,32 +234,6 @@ func (w *World) spoil(n *node, id wire.PGID, name string) {
 			w.res.RotPairs++
 		}
 	}
-}
-
-// goodElsewhere: a member that is up, neither a nor b, has the object at that version, undamaged.
-func (w *World) goodElsewhere(id wire.PGID, ob wire.ObjVersion, a, b *node) bool {
-	return slices.ContainsFunc(w.mon.M.PGs[id].InSync, func(m clustermap.Member) bool {
-		x := w.nodes[m.ID]
-		return x != a && x != b && x.store.UUID() == m.UUID && w.mon.M.IsUp(m) && x.store.Sound(id, ob.Name, ob.Version) && x.store.Kept(id, ob.Name, ob.Version)
-	})
-}
-
-// holdsGood: n has the only good copy of what is damaged elsewhere.
-func (w *World) holdsGood(n *node) bool {
-	for _, id := range w.mon.M.PGIDs() {
-		for _, m := range w.mon.M.PGs[id].InSync {
-			x := w.nodes[m.ID]
-			if x == n {
-				continue
-			}
-			for _, ob := range x.store.ListObjects(id, "", 1000) {
-				if !inLedger(ob.Name) && n.store.Sound(id, ob.Name, ob.Version) && !x.store.Sound(id, ob.Name, ob.Version) && !w.goodElsewhere(id, ob, n, x) {
-					return true
-				}
-			}
-		}
-	}
-	return false
 }
 
 // drift changes the rate of the clock, which goes on from where it is.
@@ -360,9 +335,6 @@ func (w *World) cutFor(d int64, links ...[2]int) {
 // mayLose reports whether every PG of n has another member that is up and has its disk: what was the last
 // copy is lost for good, and no replication can be blamed.
 func (w *World) mayLose(n *node) bool {
-	if w.holdsGood(n) {
-		return false
-	}
 	for _, cfg := range w.mon.M.PGs {
 		mine := clustermap.Member{ID: n.id, UUID: n.store.UUID()}
 		if !slices.Contains(cfg.InSync, mine) {

@@ -24,6 +24,7 @@ func (n *node) clientOp(conn int, inst wire.Instance, tid wire.Tid, front, data 
 // logged notes, for I6, entries of instances that were blocklisted at or below a barrier that
 // this PG had answered under. A deposed primary may still log such a thing: it has not heard.
 func (w *World) logged(pg wire.PGID, h *wire.LogEntry) {
+	w.losses.logged(pg, h)
 	if b, ok := w.mon.M.Blocklist[h.Client]; ok && b.Since <= w.barrier[pg] {
 		w.fenced[versionKey{w.home(pg, h.Version), h.Version}] = fmt.Sprintf("logged at %.3fs, fenced since epoch %d, barrier %d had been answered", float64(w.now)/1e9, b.Since, w.barrier[pg])
 	}
@@ -34,6 +35,8 @@ func (w *World) committed(pg wire.PGID, h *wire.LogEntry) {
 	if why, ok := w.fenced[versionKey{w.home(pg, h.Version), h.Version}]; ok {
 		w.fail("I6: pg %v: %v, tid %d of %v, is committed: %s", pg, h.Version, h.Tid, h.Client, why)
 	}
+	w.losses.committed(h)
+	w.ledger.committed(h)
 	if w.watch[pg].Less(h.Version) {
 		w.watch[pg] = h.Version
 	}
@@ -116,6 +119,7 @@ func (w *World) operate() {
 		if heir := (clustermap.Member{ID: n.id, UUID: n.store.UUID()}); w.mon.M.IsUp(heir) {
 			w.res.Revived++
 			w.mon.now(&mon.PGRevive{PG: pg, Interval: cfg.Interval, Heir: heir})
+			w.afterFault()
 		}
 	}
 }
@@ -128,6 +132,9 @@ func (w *World) replied(n *node, c *client, tid wire.Tid, m *wire.OSDReply) {
 		}
 		w.barrier[q.pg] = max(w.barrier[q.pg], q.first)
 		if q.rec.kind == kRead {
+			if m.Errno == eio {
+				w.losses.explain(n, q.pg, q.rec.obj, tidKey{c.inst, tid})
+			}
 			if n.m.PGs[q.pg].Primary != n.id {
 				w.res.MemberReads++
 			}
@@ -223,10 +230,15 @@ func (w *World) scrubAll() {
 				if st.Sound(id, ob.Name, ob.Version) || w.err != nil {
 					continue
 				}
-				// Two faults, rot and the loss of the member with the good copy, may leave nobody with
-				// it. Then it must be reported, and whoever has it must be found.
+				// A fault may leave nobody with a good copy. Then that must be reported, and whoever
+				// has one must be found.
 				if !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.gone && n.store.Sound(id, ob.Name, ob.Version) }) {
 					w.res.Gone++
+					for _, p := range badPieces(st, id, ob.Name) {
+						if !inLedger(ob.Name) {
+							w.losses.final(p)
+						}
+					}
 					if q := w.nodes[w.mon.M.PGs[id].Primary].core.Scrubbed(id); q.Unsure == 0 {
 						w.fail("rot: pg %v: no good copy of %s is left and the scrub does not say so: %+v", id, ob.Name, q)
 					}

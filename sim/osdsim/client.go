@@ -289,8 +289,8 @@ func (c *client) answered(tid wire.Tid, m *wire.OSDReply) {
 	r := q.rec
 	if m.Errno == 5 {
 		// No good copy was within reach: the operation tells nothing, and must have done nothing.
-		if w.res.Rot == 0 {
-			w.fail("EIO from nowhere")
+		if !w.losses.explained[tidKey{c.inst, tid}] {
+			w.fail("rot: c%d gets EIO for %s, although the members have all of it", c.num, r.obj)
 		}
 		w.res.EIO++
 		i := slices.Index(w.history, r)

@@ -27,6 +27,8 @@ type codedPool struct {
 	profile clustermap.Coding
 	writers []*codedWriter
 
+	rowObjects []*rowObject // with Options.Rows
+
 	harmed []*node // that have lost shards
 	wasOut bool    // an OSD has been down and out, so reads may have failed
 
@@ -62,6 +64,9 @@ func (w *World) addCodedPool() {
 	p.set(p.profile)
 	for i := range 3 {
 		p.addWriter(i)
+	}
+	if w.opt.Rows {
+		p.addRowObjects()
 	}
 	w.after(second, p.chaos)
 	if w.opt.Filler > 0 {
@@ -125,6 +130,7 @@ func (p *codedPool) rot(n *node) {
 		name := shards[p.w.fate.IntN(len(shards))].Name
 		p.w.log("shard %s rots on osd.%d", name, n.id)
 		n.store.DamageAt(pg, name, p.w.fate.Uint64N(2)*blockBytes, blockBytes)
+		p.writeOffRows()
 	}
 }
 

@@ -53,14 +53,14 @@ type shardOf struct {
 
 // watchedStore shows each transaction to the checker.
 type watchedStore struct {
-	summedStore
+	osd.Store
 	n *node
 }
 
 func (s watchedStore) Submit(t *osd.Txn, done func(error)) {
 	p := s.n.w.coded
 	if p == nil || t.PG.Pool&^shardPool != p.id {
-		s.summedStore.Submit(t, done)
+		s.Store.Submit(t, done)
 		return
 	}
 	if t.PG.Pool == p.id && len(t.Append) == 1 && len(t.Objs) == 1 {
@@ -72,7 +72,7 @@ func (s watchedStore) Submit(t *osd.Txn, done func(error)) {
 			p.deleting(s.n, o.Name)
 		}
 	}
-	s.summedStore.Submit(t, done)
+	s.Store.Submit(t, done)
 }
 
 func (p *codedPool) deleting(n *node, shard string) {
@@ -207,6 +207,9 @@ func (p *codedPool) committed(pg wire.PGID, h *wire.LogEntry) {
 // final scrubs, waits for EC8, and reads everything.
 func (p *codedPool) final() {
 	w := p.w
+	for _, x := range p.rowObjects {
+		x.acceptLosses()
+	}
 	if w.opt.Seed%5 != 0 {
 		p.set(p.profile)
 	}

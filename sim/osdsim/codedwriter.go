@@ -12,6 +12,7 @@ import (
 const (
 	codedBytes = 12 * blockBytes // about the largest object
 	eio        = uint32(syscall.EIO)
+	enospc     = uint32(syscall.ENOSPC)
 	enoent     = uint32(syscall.ENOENT)
 )
 
@@ -123,7 +124,7 @@ func (x *codedWriter) do(q *clientOp, what kind, done func(*wire.OSDReply)) {
 			done(m)
 			return
 		}
-		if w.res.Rot == 0 && (!mayFail || !x.p.wasOut) {
+		if !w.losses.explained[tidKey{x.c.inst, q.tid}] && (!mayFail || !x.p.wasOut) {
 			w.fail("EC6: %v of %s fails with EIO, and only %d OSDs have lost shards", q.ops[0].Kind, x.name, len(x.p.harmed))
 		}
 		done(nil)

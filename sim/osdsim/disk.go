@@ -62,6 +62,7 @@ func (n *node) commit(life uint64) {
 	if k > 0 {
 		n.store.Commit(1 + w.rng.IntN(k))
 		w.ledger.check(n)
+		w.coded.checkRows(n)
 	}
 	if n.store.Pending() == 0 {
 		n.writing = false

@@ -25,6 +25,7 @@ func (w *World) runAndForget() {
 		n.store = image
 		n.forgot = true
 		w.res.Forgot++
+		w.afterFault()
 	}
 }
 

@@ -1,6 +1,7 @@
 package osdsim
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
@@ -30,10 +31,11 @@ func TestADiskThatForgetsLosesNothing(t *testing.T) {
 	t.Logf("a disk forgot in %d of %d runs", forgot, runs)
 }
 
-// mustCatch searches for a seed that fails with the options' seeded bug, and passes without it.
+// mustCatch searches for a seed that fails with the options' seeded bug, and passes without it. It
+// begins at the options' seed, if they have one.
 func mustCatch(t *testing.T, o Options) {
 	t.Helper()
-	from := seeds.First(t)
+	from := cmp.Or(o.Seed, seeds.First(t))
 	for o.Seed = from; o.Seed < from+1000; o.Seed++ {
 		if err := Run(o); err != nil {
 			t.Logf("caught by seed %d: %.200v", o.Seed, err)

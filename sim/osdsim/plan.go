@@ -275,7 +275,7 @@ func (w *World) drawPlan() {
 	if w.opt.Ledger {
 		w.replicas = 2 + w.fate.IntN(2)
 		w.strayAfter = 2 * second
-		w.room = 0 // a nearly full disk waits for no read-back
+		w.room *= 3 // for the ledger's objects
 	}
 	w.res.Class = c.name
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/osd"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // trace writes one line to Options.Trace.
@@ -41,26 +40,20 @@ func (n *node) traceStep(ev *osd.Event, e *osd.Effects) {
 	}
 }
 
-// summedStore is a store whose blocks can be repaired by their checksums.
-type summedStore interface {
-	osd.Store
-	BlockSum(pg wire.PGID, name string, off uint64) (uint32, bool)
-}
-
 // tracedStore writes each transaction to the trace.
 type tracedStore struct {
-	summedStore
+	osd.Store
 	n *node
 }
 
 func (s tracedStore) Submit(t *osd.Txn, done func(error)) {
 	s.n.trace("txn", t)
-	s.summedStore.Submit(t, done)
+	s.Store.Submit(t, done)
 }
 
 // coreStore is the store that the node's core uses.
 func (n *node) coreStore() osd.Store {
-	var s summedStore = n.store
+	var s osd.Store = n.store
 	if n.w.opt.Code {
 		s = watchedStore{s, n}
 	}

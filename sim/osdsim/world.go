@@ -26,7 +26,8 @@ type Options struct {
 	Code      bool // a second pool is erasure-coded (coded.go)
 	Compress  bool // and compressed (compressed.go)
 	Forget    bool // the faults end with a power cut, after which one disk is older (forget.go)
-	Ledger    bool // single blocks rot on any disk, with two or three replicas (ledger.go)
+	Ledger    bool // single blocks and keys rot on any disk, with two or three replicas (ledger.go)
+	Rows      bool // with Code, so do single blocks of shards (rows.go)
 	Filler    int  // objects of that pool that are written only once
 	Verbose   func(format string, args ...any)
 	Result    *Result   // filled in when not nil
@@ -40,6 +41,7 @@ type Result struct {
 	Cuts, CutCrashes, Lost    int
 	Rot, Healed, EIO, ByLog   int
 	RotPairs                  int // of omaps
+	RotRows, LostRows         int // blocks of shards that rotted; data blocks whose loss was accepted
 	MemberReads               int // answered by members that are not the primary
 	Fetched, FetchedBad       int // reads whose bytes came later; were rotten then
 	Gone, Revived, Splits     int
@@ -80,6 +82,7 @@ type World struct {
 	blackout bool // no OSD starts
 	err      error
 	nonce    uint64
+	stepping *node // whose core runs
 
 	history  []*record
 	barrier  map[wire.PGID]wire.Epoch // I6: highest barrier of an answered op
@@ -94,6 +97,7 @@ type World struct {
 	lost   bool                       // a disk loss that nobody can be blamed for
 	res    Result
 	ledger ledger
+	losses *losses
 	coded  *codedPool // nil without Options.Code
 }
 
@@ -200,6 +204,7 @@ func Run(opt Options) (err error) {
 			err = fmt.Errorf("class %s: %w", w.res.Class, err)
 		}
 	}()
+	w.losses = newLosses(w)
 	w.drawPlan()
 	w.mon = newMon(w, w.pgs, w.replicas, 1+w.rng.IntN(2))
 	for i := range w.osds {
@@ -426,6 +431,10 @@ func (n *node) step(ev *osd.Event) {
 		return
 	}
 	ev.Now, ev.Unix = n.clock(), second+w.now
+	if m, ok := ev.Msg.(*wire.ObjFetched); ok {
+		w.losses.searching(n, m.PG, m.For)
+	}
+	w.stepping = n
 	n.core.Step(ev)
 	e := n.core.Flush()
 	n.core.Walk()
@@ -440,6 +449,9 @@ func (n *node) step(ev *osd.Event) {
 		}
 		to, front, data, from := w.nodes[s.To], w.encode(s.Msg), concat(s.Data), n.inst
 		typ := s.Msg.WireType()
+		if m, ok := s.Msg.(*wire.ObjFetch); ok {
+			w.losses.searching(n, m.PG, m.Name)
+		}
 		if !w.healed {
 			if typ == wire.TRepl && w.dice(w.killAtRepl) {
 				life := n.life

@@ -133,6 +133,9 @@ func (f *filler) setKey(key string, value []byte) {
 	f.add(wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: []wire.KV{{Key: key, Val: value}}}, len(key)+len(value)+blockBytes/4)
 }
 
+// OldValue is how a layer stores the value that a key had in the head.
+func OldValue(value []byte) []byte { return present(value) }
+
 func present(value []byte) []byte { return append([]byte{1}, value...) }
 
 // copyKey takes the value of a key from the head, unless it has one.

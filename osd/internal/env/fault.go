@@ -67,4 +67,8 @@ const (
 	PrimaryAlwaysWins
 	RepairByVersion
 	NoReadBack
+	HistoryIgnored
+	NoSources
+	KeysTrusted
+	ShardsFailWhole
 )

@@ -216,13 +216,15 @@ func (v *View) Extents(pg wire.PGID, name string) []wire.Extent {
 	return local
 }
 
-// Xattrs implements Store. It hides those of the coder.
+// Xattrs implements Store. It hides those of the OSD.
 func (v *View) Xattrs(pg wire.PGID, name string) []wire.KV {
 	return withoutReserved(v.Store.Xattrs(pg, name))
 }
 
 func withoutReserved(all []wire.KV) []wire.KV {
-	reserved := func(kv wire.KV) bool { return blockmap.Reserved(kv.Key) }
+	reserved := func(kv wire.KV) bool {
+		return blockmap.Reserved(kv.Key) || kv.Key == HistoryXattr || kv.Key == SourcesXattr
+	}
 	if slices.ContainsFunc(all, reserved) {
 		return slices.DeleteFunc(slices.Clone(all), reserved)
 	}

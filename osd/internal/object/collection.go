@@ -27,7 +27,6 @@ type Store interface {
 	ListObjects(pg wire.PGID, after string, max int) []wire.ObjVersion
 	Count(pg wire.PGID) int
 	Damaged(pg wire.PGID, c *Change) bool
-	BlockSum(pg wire.PGID, name string, off uint64) (uint32, bool)
 
 	// See osd.Prefetcher.
 	Prefetch(pg wire.PGID, name string, steps []wire.ObjOp)

@@ -73,9 +73,6 @@ func (c *Collection) readAroundDamage(cp *wire.ObjCopy, e wire.Extent, dst []byt
 		n := min(BlockBytes-off%BlockBytes, e.Off+e.Len-off)
 		if _, err := c.store.Read(c.pg, cp.Name, off, dst[off-e.Off:][:n]); err != nil {
 			clear(dst[off-e.Off:][:n])
-			if sum, ok := c.store.BlockSum(c.pg, cp.Name, off); ok {
-				fillPlaceholder(dst[off-e.Off:][:n], sum)
-			}
 			if k := len(cp.Bad) - 1; k >= 0 && cp.Bad[k].Off+cp.Bad[k].Len == off {
 				cp.Bad[k].Len += n
 			} else {

@@ -107,7 +107,7 @@ func (c *Collection) stale(got []Loaded) (stale []int) {
 // Read reads one copy, and waits for the disk.
 func (c *Collection) Read(w Want) (l Loaded) {
 	c.Prefetch(w.Name)
-	if whole, ok := c.wholeForChangedKey(w); ok {
+	if whole, ok := c.rules.wholeForChangedKey(c, w); ok {
 		return whole
 	}
 	l.Patch = !w.Pieces.None()

@@ -2,7 +2,9 @@ package object
 
 import (
 	"errors"
+	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -44,7 +46,10 @@ func (c *Collection) pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
 		return cp
 	}
 	cp.Version, cp.Size = st.Version, st.Size
-	var b block
+	if value, ok := c.store.Xattr(c.pg, name, HistoryXattr); ok {
+		cp.Xattrs = []wire.KV{{Key: HistoryXattr, Val: value}}
+	}
+	var b [BlockBytes]byte
 	for _, e := range want.Parts {
 		for off := e.Off; off < min(e.Off+e.Len, st.Size) && len(cp.Data) < wire.MaxObjectBytes; off += BlockBytes {
 			if n, err := c.store.Read(c.pg, name, off, b[:]); err == nil && n > 0 {
@@ -67,6 +72,17 @@ func (c *Collection) pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
 	return cp
 }
 
+// Covers reports whether all of some pieces are among others.
+func Covers(all, some wire.Pieces) bool {
+	parts := lostdata.Ranges(nil).Union(all.Parts).Blocks()
+	keys := slices.Sorted(slices.Values(all.Keys))
+	isNew := func(key string) bool {
+		_, found := slices.BinarySearch(keys, key)
+		return !found
+	}
+	return parts.Union(some.Parts).Bytes() == parts.Bytes() && !slices.ContainsFunc(some.Keys, isNew)
+}
+
 // HasPieces reports whether a copy of pieces contains anything.
 func HasPieces(cp *wire.ObjCopy) bool { return len(cp.Extents)+len(cp.Omap) > 0 }
 
@@ -78,7 +94,7 @@ func (c *Collection) Patch(cp *wire.ObjCopy) (Change, bool) {
 		return Change{}, false
 	}
 	if !c.rules.fitsVersion(st, cp) {
-		cp = c.matchingBlocks(st, cp)
+		cp = c.provenPieces(st, cp)
 	}
 	if !HasPieces(cp) {
 		return Change{}, false

@@ -9,8 +9,12 @@ import (
 type rules struct {
 	// fitsVersion reports whether pieces belong to the version of the local object.
 	fitsVersion func(local Stat, pieces *wire.ObjCopy) bool
-	// fitsSum reports whether a block of another version is the one with a checksum (R11).
-	fitsSum func(b *block, sum uint32) bool
+	// prove finds what a copy of another version can repair (R11).
+	prove func(damaged, other history) proof
+	// sourcesFor lists where a layer can find pieces that it takes unread (R11).
+	sourcesFor func(c *Collection, from string, taken wire.Pieces) []source
+	// wholeForChangedKey answers a request for a key that rot has changed.
+	wholeForChangedKey func(c *Collection, w Want) (Loaded, bool)
 	// outdated reports whether an object has been written since a copy of it was read.
 	outdated func(now Stat, exists bool, got *Loaded) bool
 	// noteBadKey makes a copy name a pair that cannot be read.
@@ -25,8 +29,10 @@ func newRules() *rules {
 		outdated: func(now Stat, exists bool, got *Loaded) bool {
 			return exists == got.Absent || now.Version != got.Version
 		},
-		noteBadKey: func(cp *wire.ObjCopy, key string) { cp.BadKeys = append(cp.BadKeys, key) },
-		fitsSum:    (*block).identifiedBy,
-		blockRest:  (*View).bytes,
+		noteBadKey:         func(cp *wire.ObjCopy, key string) { cp.BadKeys = append(cp.BadKeys, key) },
+		prove:              prove,
+		sourcesFor:         (*Collection).sourcesFor,
+		wholeForChangedKey: (*Collection).wholeForChangedKey,
+		blockRest:          (*View).bytes,
 	}
 }

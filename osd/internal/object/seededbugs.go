@@ -12,7 +12,21 @@ func (c *Collection) SeedBugs(faults env.Fault) {
 		c.rules.fitsVersion = func(Stat, *wire.ObjCopy) bool { return true }
 	}
 	if faults.Has(env.RepairByVersion) {
-		c.rules.fitsSum = func(*block, uint32) bool { return false }
+		c.rules.prove = func(history, history) proof { return proof{} }
+	}
+	if faults.Has(env.HistoryIgnored) {
+		c.rules.prove = func(damaged, other history) proof {
+			p := prove(damaged, other)
+			p.blocks = slots{}
+			p.keys = slots{}
+			return p
+		}
+	}
+	if faults.Has(env.NoSources) {
+		c.rules.sourcesFor = func(*Collection, string, wire.Pieces) []source { return nil }
+	}
+	if faults.Has(env.KeysTrusted) {
+		c.rules.wholeForChangedKey = func(*Collection, Want) (Loaded, bool) { return Loaded{}, false }
 	}
 	if faults.Has(env.StaleCopy) {
 		c.rules.outdated = func(Stat, bool, *Loaded) bool { return false }

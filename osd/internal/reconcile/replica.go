@@ -14,7 +14,7 @@ import (
 // Objects is what a replica asks about its objects before it applies a fix.
 type Objects interface {
 	Damaged(c *object.Change) bool
-	KeepGoodBlocks(c *wire.ObjCopy)
+	KeepGoodPieces(c *wire.ObjCopy)
 	VersionAfter(name string, changes []object.Change) wire.Version
 }
 
@@ -163,6 +163,7 @@ func (r *Replica) install(s *stage) {
 		r.Log.Append(t, e)
 	}
 	for i := range s.objs {
+		r.Objects.KeepGoodPieces(&s.objs[i])
 		t.Objs = append(t.Objs, object.Install(&s.objs[i]))
 	}
 	r.Log.Submit(t)
@@ -253,7 +254,7 @@ func (r *Replica) installFix(s *stage) {
 		if s.objs[i].Version != copies[s.objs[i].Name] {
 			return
 		}
-		r.Objects.KeepGoodBlocks(&s.objs[i])
+		r.Objects.KeepGoodPieces(&s.objs[i])
 		t.Objs = append(t.Objs, object.Install(&s.objs[i]))
 	}
 	size := uint64(0)

@@ -102,8 +102,8 @@ func (l *Learner) installHeld(n int) {
 // install installs a copy if it is as new as the log requires.
 func (l *Learner) install(m *wire.CopyObj, sums []uint32) {
 	c := &m.Object
-	if len(c.Bad) > 0 {
-		l.Objects.KeepGoodBlocks(c)
+	if c.Damaged() {
+		l.Objects.KeepGoodPieces(c)
 		sums = nil
 	}
 	switch need, missing := l.missing[c.Name]; {

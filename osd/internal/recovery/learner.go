@@ -39,7 +39,7 @@ type LearnerObjects interface {
 	List(after string, max int) []wire.ObjVersion
 	Damaged(c *object.Change) bool
 	VersionAfter(name string, changes []object.Change) wire.Version
-	KeepGoodBlocks(c *wire.ObjCopy)
+	KeepGoodPieces(c *wire.ObjCopy)
 	AwaitRoom()
 }
 

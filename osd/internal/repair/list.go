@@ -105,9 +105,8 @@ func (r *Repairer) Suspects() []string {
 	return slices.Compact(names)
 }
 
-// tickList brings the list up to date on all members.
-func (r *Repairer) tickList() {
-	r.checkListed()
+// shareList brings the list up to date on all members.
+func (r *Repairer) shareList() {
 	l := &r.list
 	staysFull := l.shared && min(len(l.stored), len(r.unfound)) == MaxListed
 	if staysFull || len(l.stored)+len(r.unfound) == 0 {

@@ -3,17 +3,17 @@
 //	the primary's copy:  primary ── ObjFetch ──▶ any OSD ── ObjFetched ──▶ primary
 //	a member's copy:     member ── ObjBad ──▶ primary ── ObjMend ──▶ member
 //
-// A block is repaired from any copy that has its checksum, and a key only from a copy of the same
-// version. Operations on an object wait while the primary repairs it. If no OSD has what a committed
+// A block or key is repaired from a copy of any version, if their histories prove that it is the same
+// (R11). Operations on an object wait while the primary repairs it. If no OSD has what a committed
 // version lacks, the object is unfound: reads and partial writes of that fail with EIO until a later
 // attempt succeeds.
 package repair
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -33,10 +33,11 @@ const (
 // Objects reads the local copies.
 type Objects interface {
 	Stat(name string) (object.Stat, bool)
-	Lost(name string) lostdata.Ranges
 	LoadOne(class sched.Class, w object.Want, then func(*object.Loaded))
 	FindDamage(name string, then func(wire.Pieces))
 	Patch(c *wire.ObjCopy) (object.Change, bool)
+	Sources(layer string) []object.Want
+	FromSource(layer string, pieces *wire.ObjCopy) *wire.ObjCopy
 }
 
 // Deps is what a Repairer uses.
@@ -64,7 +65,8 @@ type Repairer struct {
 	postponed map[string]bool  // nobody had its uncommitted version; members may still receive it
 	undecided map[string]bool  // the last scrub found no majority
 	repaired  uint64
-	awaited   map[string]lostdata.Ranges // by unfound object
+	searched  map[string]wire.Pieces // by unfound object: what the last attempt has asked for
+	answered  map[question]bool      // in this interval
 
 	list damageList
 
@@ -74,21 +76,20 @@ type Repairer struct {
 // attempt is the repair of one of the primary's objects.
 type attempt struct {
 	asked    []wire.OSDID // peers, one at a time; the last one owes an answer
-	askedAll bool         // then all other OSDs, since a former member may have a good copy
+	answered []wire.OSDID
+	askedAll bool // then all other OSDs, since a former member may have a good copy
 	askedAt  int64
 	lacks    wire.Pieces // none: the whole object
 	scans    int         // reads of the local copy that are in progress
 	// uncommitted says that the object's version was so at the start.
 	uncommitted bool
-	// incomplete says that a failure does not prove that no good copy exists.
-	incomplete bool
 }
 
 // New returns the repairer of a PG.
 func New(e *env.Env, d Deps) *Repairer {
 	r := &Repairer{Deps: d, env: e, repairs: map[string]*attempt{}, unfound: map[string]int64{},
 		postponed: map[string]bool{}, undecided: map[string]bool{}, reported: map[string]int64{},
-		awaited: map[string]lostdata.Ranges{}}
+		searched: map[string]wire.Pieces{}, answered: map[question]bool{}}
 	r.mendOutdated, r.copyFits = r.mayBeWrittenSince, isGoodCopy
 	return r
 }
@@ -100,18 +101,24 @@ func isGoodCopy(bad bool, c *wire.ObjCopy, local object.Stat) bool {
 
 // NewInterval is called after the set has adopted one.
 func (r *Repairer) NewInterval() {
-	for name := range r.unfound { // a new member may have it
-		r.unfound[name] = r.env.Now - retryUnfoundNs
-	}
+	r.SearchAgain()
+	r.answered = map[question]bool{}
 	if r.Set.Primary != r.env.ID {
 		clear(r.unfound)
-		clear(r.awaited)
 		clear(r.undecided)
 	}
+	clear(r.searched)
 	clear(r.repairs)
 	clear(r.postponed)
 	clear(r.reported)
 	r.list.newInterval()
+}
+
+// SearchAgain ends the pause of all unfound objects, because a new peer may have them.
+func (r *Repairer) SearchAgain() {
+	for name := range r.unfound {
+		r.unfound[name] = r.env.Now - retryUnfoundNs
+	}
 }
 
 // Repair asks the next OSD for a good copy of the primary's object. It returns false if the object
@@ -130,11 +137,9 @@ func (r *Repairer) Repair(name string) bool {
 		if a.scans > 0 || e.Now-a.askedAt < 4*e.ResendNs {
 			return true
 		}
-		// Peers always answer. Other OSDs do so only if they have the PG.
-		a.incomplete = a.incomplete || !a.askedAll
 		return r.ask(name, a)
 	}
-	a = &attempt{uncommitted: r.Busy(name), incomplete: r.someOSDIsDown()}
+	a = &attempt{uncommitted: r.Busy(name)}
 	r.repairs[name] = a
 	e.Stats.Damaged++
 	r.scan(name, a, func(lacks wire.Pieces) {
@@ -161,6 +166,9 @@ func (r *Repairer) ask(name string, a *attempt) bool {
 	a.askedAt = e.Now
 	send := func(id wire.OSDID) {
 		e.Out.Send(id, &wire.ObjFetch{PG: r.Set.PG, Interval: r.Set.Interval, Name: name, Lacks: a.lacks})
+		for _, source := range r.Objects.Sources(name) {
+			r.askSource(id, name, source)
+		}
 	}
 	for _, q := range r.Set.Peers {
 		if !slices.Contains(a.asked, q.ID) {
@@ -173,6 +181,16 @@ func (r *Repairer) ask(name string, a *attempt) bool {
 		delete(r.repairs, name)
 		r.postponed[name] = true
 		return r.Repair(name)
+	}
+	// A peer that follows the log would apply a write that discards its good copy, so it must answer.
+	owes := func(q *acting.Peer) bool {
+		return q.Confirmed && e.Map.IsUp(q.Member) && !slices.Contains(a.answered, q.ID)
+	}
+	if i := slices.IndexFunc(r.Set.Peers, owes); a.askedAll && i >= 0 {
+		id := r.Set.Peers[i].ID
+		a.asked = append(slices.DeleteFunc(a.asked, func(x wire.OSDID) bool { return x == id }), id)
+		send(id)
+		return true
 	}
 	if a.askedAll {
 		r.GiveUp(name)
@@ -204,7 +222,7 @@ func (r *Repairer) RepairFound(name string) {
 // GiveUp marks an object as unfound.
 func (r *Repairer) GiveUp(name string) {
 	if a := r.repairs[name]; a != nil {
-		r.updateAwaited(name, a)
+		r.searched[name] = a.lacks
 	}
 	delete(r.repairs, name)
 	r.unfound[name] = r.env.Now
@@ -215,7 +233,7 @@ func (r *Repairer) GiveUp(name string) {
 func (r *Repairer) Replaced(name string) {
 	delete(r.repairs, name)
 	delete(r.unfound, name)
-	delete(r.awaited, name)
+	delete(r.searched, name)
 	delete(r.postponed, name)
 	delete(r.undecided, name)
 }
@@ -224,6 +242,11 @@ func (r *Repairer) Replaced(name string) {
 func (r *Repairer) Unfound(name string) bool {
 	_, failed := r.unfound[name]
 	return failed
+}
+
+// Searched reports whether that attempt has asked all peers for some pieces.
+func (r *Repairer) Searched(name string, pieces wire.Pieces) bool {
+	return object.Covers(r.searched[name], pieces)
 }
 
 // Undecided reports whether the last scrub found that an object's copies have no majority.
@@ -267,7 +290,8 @@ func (r *Repairer) Broken() (int, []string) {
 
 // Tick asks another OSD where one does not answer, and tries unfound objects again.
 func (r *Repairer) Tick() {
-	r.tickList()
+	r.checkListed()
+	r.shareList()
 	if len(r.repairs)+len(r.unfound)+len(r.postponed) == 0 {
 		return
 	}
@@ -286,34 +310,43 @@ func (r *Repairer) Tick() {
 
 // OnFetch sends the primary what this OSD has of an object.
 func (r *Repairer) OnFetch(from wire.OSDID, m *wire.ObjFetch) {
-	r.Objects.LoadOne(sched.Urgent, object.Want{Name: m.Name, Pieces: m.Lacks}, func(c *object.Loaded) {
-		reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval, Patch: c.Patch, Object: c.ObjCopy}
+	name := cmp.Or(m.Source, m.Name)
+	r.Objects.LoadOne(sched.Urgent, object.Want{Name: name, Pieces: m.Lacks}, func(c *object.Loaded) {
+		reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval, Patch: c.Patch, Object: c.ObjCopy, For: m.Name}
 		if reply.Bad = !c.Sound() || reply.Patch && !object.HasPieces(&c.ObjCopy); reply.Bad {
-			reply.Object = wire.ObjCopy{Name: m.Name}
+			reply.Object = wire.ObjCopy{Name: name}
 		}
 		r.env.Out.Send(from, reply, reply.Object.Data)
 	})
 }
 
-// OnFetched installs a copy or pieces of the version that the primary's object has.
-func (r *Repairer) OnFetched(m *wire.ObjFetched, data []byte) {
+// OnFetched installs a copy of the version that the primary's object has, or pieces that fit it.
+func (r *Repairer) OnFetched(from wire.OSDID, m *wire.ObjFetched, data []byte) {
 	c := &m.Object
-	a := r.repairs[c.Name]
-	if a == nil || uint64(len(data)) != c.DataLen() {
+	if uint64(len(data)) != c.DataLen() {
 		return
 	}
 	c.Data = data
+	if m.For == "" {
+		r.onOlderOSD(from, c.Name)
+	} else if m.For != c.Name {
+		r.onSource(from, m.For, c)
+		return
+	}
+	a := r.repairs[c.Name]
+	if a == nil {
+		return
+	}
+	if !slices.Contains(a.answered, from) {
+		a.answered = append(a.answered, from)
+	}
 	switch st, ok := r.Objects.Stat(c.Name); {
 	case !ok || r.Busy(c.Name) && !a.uncommitted:
 		delete(r.repairs, c.Name) // removed or being written; waiting operations start over
 	case m.Patch:
-		if r.patch(c) {
-			r.scan(c.Name, a, func(lacks wire.Pieces) { r.patched(c.Name, a, lacks) })
-		} else {
-			r.askNext(c.Name, a)
-		}
+		r.patchOwn(c, a)
 	case !r.copyFits(m.Bad, c, st):
-		r.askNext(c.Name, a)
+		r.patchOwn(object.PiecesOf(c, a.lacks), a)
 	case !r.TakeSpace(object.CopyGrowth(c)):
 		r.GiveUp(c.Name)
 	default:
@@ -323,6 +356,16 @@ func (r *Repairer) OnFetched(m *wire.ObjFetched, data []byte) {
 	r.Retry()
 }
 
+// patchOwn installs those pieces that fit the primary's object, and continues the attempt.
+func (r *Repairer) patchOwn(pieces *wire.ObjCopy, a *attempt) {
+	name := pieces.Name
+	if r.patch(pieces) {
+		r.scan(name, a, func(lacks wire.Pieces) { r.patched(name, a, lacks) })
+	} else {
+		r.askNext(name, a)
+	}
+}
+
 // patched continues an attempt, given what the object still lacks after a patch.
 func (r *Repairer) patched(name string, a *attempt, lacks wire.Pieces) {
 	if lacks.None() {
@@ -330,6 +373,9 @@ func (r *Repairer) patched(name string, a *attempt, lacks wire.Pieces) {
 		return
 	}
 	progress := !slices.Equal(lacks.Parts, a.lacks.Parts) || !slices.Equal(lacks.Keys, a.lacks.Keys)
+	if !object.Covers(a.lacks, lacks) { // more has gone bad
+		a.answered = nil
+	}
 	a.lacks = lacks
 	if progress && !a.askedAll && len(a.asked) > 0 {
 		a.asked = a.asked[:len(a.asked)-1] // the same peer may have more than fits in one answer

@@ -71,7 +71,7 @@ func (p *Primary) sendEntries(q *acting.Peer) {
 	var data [][]byte
 	size, crc, summed := 0, uint32(0), true
 	for _, e := range p.log.After(q.Sent) {
-		if len(m.Entries) == maxEntries || size >= maxBytes {
+		if len(m.Entries) == maxEntries || size >= maxBytes || beginsMessage(e, size) {
 			break
 		}
 		if e.NoMuts && !q.Learner && e.Changes() {
@@ -82,7 +82,7 @@ func (p *Primary) sendEntries(q *acting.Peer) {
 				data = append(data, d)
 				size += len(d)
 				if summed {
-					crc, summed = e.Muts[k].SumOf(crc)
+					crc, summed = sumOf(crc, &e.Muts[k])
 				}
 			}
 		}

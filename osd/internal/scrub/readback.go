@@ -18,3 +18,24 @@ func (s *Scrubber) StartReadBack() {
 	s.Start(true, false)
 	s.run.onlyReadBack = true
 }
+
+func (s *Scrubber) finishReadBack() {
+	s.readBack.done = true
+	if r := s.record; r.unread && len(s.Set.Learners) == 0 {
+		r.unread = false
+		s.save(r)
+	}
+}
+
+// LearnerStarted gives a learner the record. If it is to copy objects, the PG counts as unread until
+// the next read-back or whole deep scrub, also under other primaries.
+func (s *Scrubber) LearnerStarted(copiesObjects bool) {
+	r := s.record
+	r.unread = r.unread || copiesObjects
+	if r.unread {
+		s.save(r)
+	}
+}
+
+// Unread reports whether a copy of the PG has not been read since it was made.
+func (s *Scrubber) Unread() bool { return s.record.unread }

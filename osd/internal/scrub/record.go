@@ -23,6 +23,7 @@ type record struct {
 	at       int64  // when it did, or else when the record was created, in Unix nanoseconds
 	running  bool   // another has begun
 	cursor   string // and has compared the names up to here
+	unread   bool   // a member has been filled by copy since the last one began
 }
 
 // The encoding is a version byte, a byte of flags, at in 8 bytes and the cursor.
@@ -30,6 +31,7 @@ const (
 	recordVersion = 1
 	flagScrubbed  = 1
 	flagRunning   = 2
+	flagUnread    = 4
 	headerBytes   = 10
 )
 
@@ -41,6 +43,9 @@ func (r record) encode() []byte {
 	if r.running {
 		b[1] |= flagRunning
 	}
+	if r.unread {
+		b[1] |= flagUnread
+	}
 	return append(binary.BigEndian.AppendUint64(b, uint64(r.at)), r.cursor...)
 }
 
@@ -50,7 +55,7 @@ func decodeRecord(b []byte) (record, bool) {
 		return record{}, false
 	}
 	return record{scrubbed: b[1]&flagScrubbed != 0, running: b[1]&flagRunning != 0,
-		at: int64(binary.BigEndian.Uint64(b[2:])), cursor: string(b[headerBytes:])}, true
+		unread: b[1]&flagUnread != 0, at: int64(binary.BigEndian.Uint64(b[2:])), cursor: string(b[headerBytes:])}, true
 }
 
 // Load takes the PG's stored values.
@@ -76,12 +81,12 @@ func (s *Scrubber) store(r record) {
 	}
 }
 
-// save changes the record on all members. It travels in a request for an empty range. If that is
+// save changes the record on all peers. It travels in a request for an empty range. If that is
 // lost and the member becomes the primary, it scrubs early.
 func (s *Scrubber) save(r record) {
 	s.store(r)
 	s.savedAt, s.shared = s.env.Now, true
-	for _, q := range s.Set.Members() {
+	for _, q := range s.Set.Peers {
 		s.env.Out.Send(q.ID, &wire.ScrubReq{PG: s.Set.PG, Interval: s.Set.Interval, Record: string(r.encode())})
 	}
 }

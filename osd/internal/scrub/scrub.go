@@ -194,10 +194,10 @@ func (s *Scrubber) proceed() {
 	case r.end && !r.secondPass:
 		s.run, s.summary.Running, s.summary.At = nil, false, s.env.Now
 		if r.sum.Deep && r.whole {
-			s.readBack.done = true
+			s.finishReadBack()
 		}
 		if r.sum.Deep && !r.onlyReadBack {
-			s.save(record{scrubbed: true, at: s.env.Unix})
+			s.save(record{scrubbed: true, at: s.env.Unix, unread: s.record.unread})
 		}
 	default:
 		if r.sum.Deep && !r.onlyReadBack && s.env.Now-s.savedAt >= saveEveryNs {
@@ -254,11 +254,11 @@ func (s *Scrubber) askMembers() {
 // OnRequest answers the primary with this member's objects in a chunk, or stores its record.
 func (s *Scrubber) OnRequest(m *wire.ScrubReq) {
 	switch {
-	case s.Set.Role != acting.Member:
 	case m.Record != "":
 		if r, ok := decodeRecord([]byte(m.Record)); ok {
 			s.store(r)
 		}
+	case s.Set.Role != acting.Member:
 	case s.request == nil:
 		s.answer(sched.Scrub, m)
 	case s.request.Seq < m.Seq:

@@ -69,6 +69,7 @@ type Holder struct {
 	// A seeded bug replaces these.
 	ackPut   func(stored, ack func())
 	maySweep func() bool
+	badRange func(block wire.Extent) wire.Extent // what a bad block makes unusable
 
 	env  *env.Env
 	lane *sched.Lane
@@ -93,6 +94,7 @@ type load struct{ requests, bytes uint64 }
 func New(e *env.Env, d Deps) *Holder {
 	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}, readers: map[readKey][]func(Bytes){}}
 	h.ackPut, h.maySweep = h.ackWhenDurable, h.hasRoomToSweep
+	h.badRange = func(block wire.Extent) wire.Extent { return block }
 	h.lane = d.Disk.NewShardLane(h.whenStored)
 	return h
 }
@@ -223,7 +225,7 @@ func (h *Holder) read(m *wire.ShardGet) Bytes {
 		case err != nil:
 			clear(part)
 			b.Status = wire.ShardCorrupt
-			b.bad = append(b.bad, wire.Extent{Off: at, Len: next - at})
+			b.bad = append(b.bad, h.badRange(wire.Extent{Off: at, Len: next - at}))
 		case n < len(part): // deleted meanwhile
 			return Bytes{Status: wire.ShardMissing}
 		}
