@@ -88,14 +88,23 @@ func (o *OSD) ReadBack() (unread, damaged int) {
 	return unread, damaged
 }
 
+// awaitsNewCopy reports whether a running OSD is about to become a member.
+func (p *pg) awaitsNewCopy() bool {
+	m := p.o.env.Map
+	joins := func(id wire.OSDID) bool { return m.OSDs[id].Up && !acting.Contains(p.set.InSync, id) }
+	return len(p.set.Learners) > 0 || slices.ContainsFunc(m.Wanted(p.id), joins)
+}
+
 // ReadNewCopies has those PGs read back that this OSD leads and that have a new copy. It counts the PGs
 // that wait for this, and the others that lack a good copy of something.
 func (o *OSD) ReadNewCopies() (unread, damaged int) {
 	for _, p := range o.order {
 		switch {
 		case !p.primary():
+		case p.awaitsNewCopy():
+			unread++
 		case p.scrubs.Unread():
-			if p.set.Active && len(p.set.Learners) == 0 {
+			if p.set.Active {
 				p.scrubs.WantReadBack()
 			}
 			unread++
