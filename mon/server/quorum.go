@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +14,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -161,25 +164,28 @@ func (d *Daemon) sleep(t time.Duration) bool {
 func (d *Daemon) newMember() error {
 	d.member = fmt.Sprintf("%s/%x", d.cfg.Name, d.cfg.Instance.Nonce)
 	path := filepath.Join(d.cfg.Dir, memberFile)
-	f, err := os.Create(path)
-	if err != nil {
+	if err := atomicfile.Write(path, []byte(d.member), 0o644); err != nil {
 		return fmt.Errorf("write down who this monitor is: %w", err)
 	}
-	_, err = f.WriteString(d.member)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+	return spare.Keep(path)
+}
+
+var memberPattern = regexp.MustCompile(`^[^/\x00]+/[0-9a-f]+$`)
+
+func checkMember(text []byte) error {
+	if !memberPattern.Match(text) {
+		return errors.New("it is not of the form NAME/NUMBER")
 	}
-	dir, err := os.Open(d.cfg.Dir)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync()
+	return nil
 }
 
 // readMember is the identity that an earlier life wrote down, or the name.
 func (d *Daemon) readMember() error {
-	b, err := os.ReadFile(filepath.Join(d.cfg.Dir, memberFile))
+	path := filepath.Join(d.cfg.Dir, memberFile)
+	if err := spare.Mend(path, checkMember); err != nil {
+		return err
+	}
+	b, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		d.member = d.cfg.Name

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 )
 
 const (
@@ -21,7 +22,7 @@ func SetAside(dir string, damage error) error {
 	if err := writeReport(dir, damage); err != nil {
 		return err
 	}
-	for _, name := range []string{dbName, snapshotsDir, MemberFile} {
+	for _, name := range []string{dbName, snapshotsDir, spare.PathOf(MemberFile), MemberFile} {
 		from, to := filepath.Join(dir, name), filepath.Join(dir, asideDir, name)
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 
 	"github.com/rs/zerolog"
 
@@ -27,6 +28,9 @@ type keyMapFile struct {
 // load returns nil if there is no usable file.
 func (f *keyMapFile) load() *wire.KeyMap {
 	keys := &wire.KeyMap{}
+	if err := spare.Mend(f.path, func(b []byte) error { return wire.Unmarshal(b, new(wire.KeyMap)) }); err != nil {
+		f.log.Warn().Err(err).Str("file", f.path).Msg("cannot check the list of keys")
+	}
 	b, err := smallfile.Read(f.path, maxKeysMiB)
 	if err == nil {
 		err = wire.Unmarshal(b, keys)
@@ -50,6 +54,9 @@ func (f *keyMapFile) save(keys *wire.KeyMap) {
 	b, err := wire.Append(nil, keys)
 	if err == nil {
 		err = atomicfile.Write(f.path, b, 0o600)
+	}
+	if err == nil {
+		err = spare.Keep(f.path)
 	}
 	if err != nil {
 		f.log.Warn().Err(err).Str("file", f.path).Msg("cannot save the list of keys")

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 
 	"github.com/BurntSushi/toml"
 
@@ -69,5 +70,8 @@ func (c *Config) Update(names ...string) error {
 	if _, err := Parse(string(text)); err != nil {
 		return fmt.Errorf("cannot set %s in %s: %w", strings.Join(names, ", "), path, err)
 	}
-	return atomicfile.Write(path, text, mode)
+	if err := atomicfile.Write(path, text, mode); err != nil {
+		return err
+	}
+	return spare.Refresh(path)
 }

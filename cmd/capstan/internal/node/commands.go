@@ -34,6 +34,9 @@ func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
 	if err := d.checkDatabaseMounted(); err != nil {
 		return nil, err
 	}
+	if err := s.mendOSD(d); err != nil {
+		return nil, err
+	}
 	id, device, err := s.locate(d)
 	if err != nil {
 		device = d.Path

@@ -2,6 +2,7 @@
 //
 //	D/capstan.conf   settings and keys; written last, so without it a set-up can start over
 //	D/server.json    the server's identity and disks
+//	D/*.spare.new    copies of those two, from which a start restores them (mend.go)
 //	D/mon.NAME/  D/mds.NAME/  D/osd.N/   the daemons' directories, or links to them
 //	D/private/       on an encrypted server: the file to which capstan.conf is a link
 //

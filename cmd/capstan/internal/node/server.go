@@ -16,7 +16,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
 	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/base/supervise"
@@ -63,12 +62,12 @@ type server struct {
 
 // Serve runs this host's daemons until ctx ends.
 func Serve(ctx context.Context, o Options) error {
-	setup := Setup{Dir: o.Dir}
-	if !exists(filepath.Join(o.Dir, stateName)) || !exists(setup.ConfPath()) {
+	setup := Setup{Dir: o.Dir, SecretFrom: o.SecretFrom}
+	if !hasRun(o.Dir) && (!exists(filepath.Join(o.Dir, stateName)) || !exists(setup.ConfPath())) {
 		return fmt.Errorf("%s is not a server's directory: first run `capstan init`, or `capstan join` without --client", o.Dir)
 	}
 	return setup.locked(func() error {
-		if err := encryption.OpenHost(ctx, setup.Dir, o.SecretFrom); err != nil {
+		if err := setup.openHost(ctx); err != nil {
 			return err
 		}
 		s, err := openServer(setup.Dir, o)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
@@ -78,7 +79,10 @@ func (s *state) save() error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(s.file(stateName), append(b, '\n'), 0o644)
+	if err := atomicfile.Write(s.file(stateName), append(b, '\n'), 0o644); err != nil {
+		return err
+	}
+	return spare.Refresh(s.file(stateName))
 }
 
 // register tells the monitors of this server, and saves the name and OSD ids that they assign.

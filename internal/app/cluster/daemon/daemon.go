@@ -90,6 +90,9 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 		}
 	}
 	if err == nil {
+		err = d.serveRepairs()
+	}
+	if err == nil {
 		started := time.Now()
 		d.admin.Register("status", func(json.RawMessage) (any, error) {
 			return statusReply{

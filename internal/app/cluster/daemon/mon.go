@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/mon"
@@ -95,7 +96,10 @@ func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datad
 	if err != nil {
 		return nil, err
 	}
-	return mons, atomicfile.Write(dir.File(joinedFile), b, 0o644)
+	if err := atomicfile.Write(dir.File(joinedFile), b, 0o644); err != nil {
+		return nil, err
+	}
+	return mons, spare.Keep(dir.File(joinedFile))
 }
 
 // StartMon starts a monitor on its directory. A non-empty listen overrides the configured address.
@@ -103,6 +107,9 @@ func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datad
 func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
 	return start(ctx, e, dir, "mon", "mon."+name, func(d *Daemon) error {
 		if err := d.openMonStore(ctx); err != nil {
+			return err
+		}
+		if err := spare.Mend(d.dir.File(joinedFile), func(b []byte) error { return json.Unmarshal(b, new([]any)) }); err != nil {
 			return err
 		}
 		emptied, err := d.replaceDamagedMonStore(ctx, name)

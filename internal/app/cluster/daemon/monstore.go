@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 )
 
@@ -48,6 +49,9 @@ func (d *Daemon) replaceDamagedMonStore(ctx context.Context, name string) (empti
 	d.env.Log.Warn().Msg("setting the store aside, to refill it from the other monitors")
 	if err := raftstore.SetAside(d.dir.File(monStoreDir), damage); err != nil {
 		return false, fmt.Errorf("%w; set it aside: %w", damage, err)
+	}
+	if err := spare.Drop(d.dir.File(joinedFile)); err != nil {
+		return true, err
 	}
 	return true, os.RemoveAll(d.dir.File(joinedFile)) // those monitors may have moved
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 
 	"github.com/BurntSushi/toml"
 	"golang.org/x/sys/unix"
@@ -114,6 +115,16 @@ func ReadMeta(dir string) (Meta, error) {
 	return m, nil
 }
 
+// Mend restores the meta file of dir from its spare, if it is damaged. No daemon may be using dir.
+func Mend(dir string) error {
+	return spare.Mend(filepath.Join(dir, MetaFile), func(text []byte) error {
+		if len(text) == 0 {
+			return errors.New("it is empty")
+		}
+		return toml.Unmarshal(text, new(map[string]any))
+	})
+}
+
 // Claim locks dir for one daemon, and initializes it if it is missing or empty. A zero cluster
 // accepts the one recorded in the directory.
 func Claim(dir string, cluster wire.UUID, role, name string) (*Dir, error) {
@@ -164,6 +175,9 @@ func Lock(dir string) (*os.File, error) {
 }
 
 func (d *Dir) load(cluster wire.UUID, role, name string) error {
+	if err := Mend(d.Path); err != nil {
+		return err
+	}
 	m, err := ReadMeta(d.Path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -174,7 +188,10 @@ func (d *Dir) load(cluster wire.UUID, role, name string) error {
 			return fmt.Errorf("%s is empty and no cluster is named: start %s with a configuration that has the cluster's uuid", d.Path, name)
 		}
 		d.Meta = Meta{Cluster: cluster.String(), Role: role, Name: name, Format: formatOf(role)}
-		return WriteMeta(d.Path, d.Meta)
+		if err := WriteMeta(d.Path, d.Meta); err != nil {
+			return err
+		}
+		return spare.Keep(d.File(MetaFile))
 	case err != nil:
 		return err
 	case !cluster.IsZero() && m.Cluster != cluster.String():
@@ -224,7 +241,10 @@ func WriteMeta(dir string, m Meta) error {
 		return err
 	}
 	defer func() { _ = d.Close() }()
-	return d.Sync()
+	if err := d.Sync(); err != nil {
+		return err
+	}
+	return spare.Refresh(path)
 }
 
 // File is a path in the directory.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -37,7 +38,8 @@ func TestDirectoryBelongsToOneDaemon(t *testing.T) {
 	}
 	_, err = Claim(dir, us, "osd", "osd.0")
 	errtest.Contains(t, err, dir, "data format 5", "newer capstan")
-	if err := os.WriteFile(filepath.Join(dir, MetaFile), []byte("\x00\x01"), 0o644); err != nil {
+	meta := filepath.Join(dir, MetaFile)
+	if err := errors.Join(spare.Drop(meta), os.WriteFile(meta, []byte("\x00\x01"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	_, err = Claim(dir, us, "osd", "osd.0")

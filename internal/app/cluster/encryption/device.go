@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/internal/base/luks"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -64,7 +65,11 @@ func (r deviceRecord) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(filepath.Join(dir, deviceFile), append(text, '\n'), 0o644)
+	path := filepath.Join(dir, deviceFile)
+	if err := atomicfile.Write(path, append(text, '\n'), 0o644); err != nil {
+		return err
+	}
+	return spare.Keep(path)
 }
 
 func (r deviceRecord) mapping() string { return "capstan-" + r.UUID }

@@ -15,6 +15,7 @@
 //     directory that is encrypted already. So a wrong or missing secret changes nothing.
 //   - A secret seals only if two readings of its source agree, and it is no stray text (sealing.go).
 //   - A rotation replaces the key file atomically, and rewrites no data.
+//   - The key file has a spare, which is overwritten whenever the key file is (mend.go).
 //   - Nothing is encrypted in place. A monitor's store is copied. That of an OSD is erased, and the
 //     cluster refills it.
 //

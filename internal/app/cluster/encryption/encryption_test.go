@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/internal/base/fscrypt"
@@ -158,6 +159,9 @@ func TestABadKeyFileIsNeverReplaced(t *testing.T) {
 	s.write(storeDir, "the state")
 	good, err := os.ReadFile(key)
 	must(t, errors.Join(err, os.Remove(key)))
+	s.open() // from the spare
+	s.wantEncrypted("the state")
+	must(t, errors.Join(spare.Drop(key), os.Remove(key)))
 
 	_, err = OpenStore(t.Context(), s.data, s.source)
 	wantError(t, err, "is missing: put that back")
@@ -168,7 +172,7 @@ func TestABadKeyFileIsNeverReplaced(t *testing.T) {
 		string(foreign): "encrypted with another key",
 		strings.Replace(string(good), `"sealed": "Y`, `"sealed": "Z`, 1): "is damaged",
 	} {
-		must(t, os.WriteFile(key, []byte(content), 0o600))
+		must(t, errors.Join(spare.Drop(key), os.WriteFile(key, []byte(content), 0o600)))
 		_, err := OpenStore(t.Context(), s.data, s.source)
 		wantError(t, err, text)
 	}

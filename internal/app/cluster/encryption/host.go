@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
@@ -159,6 +160,11 @@ func copyInside(p place, name string) (copied bool, _ error) {
 
 // hideConf also repairs what an editor does that replaces the link by a file.
 func hideConf(p place) error {
+	if plain := filepath.Join(p.dir, confName); exists(spare.PathOf(plain)) { // the host has just been encrypted
+		if err := errors.Join(spare.Mend(plain, checkConf), shredSpare(plain)); err != nil {
+			return err
+		}
+	}
 	if copied, err := copyInside(p, confName); err != nil || !copied {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/fscrypt"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 )
 
 // KeyFile holds the sealed keys of a place.
@@ -119,7 +120,15 @@ func (r keyRecord) write() error {
 	if err != nil {
 		return err
 	}
-	return replace(r.path, func() error { return atomicfile.Write(r.path, append(text, '\n'), 0o600) })
+	if err := replace(r.path, func() error { return atomicfile.Write(r.path, append(text, '\n'), 0o600) }); err != nil {
+		return err
+	}
+	return keepSpare(r.path)
+}
+
+// keepSpare updates the spare of a key file, and overwrites the former one.
+func keepSpare(path string) error {
+	return replace(spare.PathOf(path), func() error { return spare.Keep(path) })
 }
 
 // replace calls put, which must durably give path another file. It then overwrites the former file,

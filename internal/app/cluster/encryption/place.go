@@ -151,7 +151,7 @@ func reseal(dir string, secrets secret.List) error {
 		return err
 	}
 	if record.Secret == secrets.Current() {
-		return syncPath(dir) // an earlier attempt may have ended between its rename and its sync
+		return errors.Join(syncPath(dir), keepSpare(record.path)) // an earlier attempt may have ended after its rename
 	}
 	return record.save(k, secrets)
 }

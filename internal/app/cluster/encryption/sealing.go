@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 )
 
 // checkText refuses to seal with stray text. It accepts any line that seals the key file of one of
@@ -54,7 +55,7 @@ func (a *Agent) SealingSecrets(ctx context.Context) (secret.List, error) {
 	return secrets, a.source.Confirm(ctx, secrets)
 }
 
-// eachDraft visits the key files that were written and not renamed, as after a crash.
+// eachDraft visits the key files that were written and not renamed, as after a crash, and the spare.
 func eachDraft(dir string, visit func(path string) error) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -76,6 +77,9 @@ func eachDraft(dir string, visit func(path string) error) error {
 // daemon is writing. The unlink comes first, so that zeros can never be renamed to the key file.
 func shredOldDrafts(dir string, secrets secret.List) error {
 	return eachDraft(dir, func(path string) error {
+		if filepath.Base(path) == spare.PathOf(KeyFile) { // it follows the key file
+			return nil
+		}
 		if draft, err := readKeyFile(path); err == nil && draft.Secret != secrets.Current() {
 			return replace(path, func() error { return os.Remove(path) })
 		}

@@ -35,10 +35,14 @@ func (s *Store) SetHost(c *conf.Config) { s.hostDir = hostDirOf(c) }
 // wanted reports whether new data is to be encrypted.
 func (s *Store) wanted() bool { return s.source != "" }
 
-// OpenStore unlocks the store in a claimed data directory. It changes nothing on the disk.
+// OpenStore unlocks the store in a claimed data directory. It changes nothing on the disk, but
+// restores a damaged key file.
 func OpenStore(ctx context.Context, data *datadir.Dir, source secret.Source) (s *Store, err error) {
 	dir, err := filepath.Abs(data.Path)
 	if err != nil {
+		return nil, err
+	}
+	if err := MendKeys(dir); err != nil {
 		return nil, err
 	}
 	s = &Store{place: storePlace(dir), data: data, source: source}

@@ -35,6 +35,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Inf
 	out := []Warning{}
 	stores := map[string]osdserver.StoreState{}
 	badReads := map[string]BadReads{}
+	repairs := map[string][]Repair{}
 	networks := map[string]osdserver.NetworkState{}
 	add := func(w Warning) {
 		mu.Lock()
@@ -68,6 +69,16 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Inf
 			for _, w := range e.Warnings() {
 				add(w)
 			}
+		})
+		wg.Go(func() {
+			adminc.Each(daemons, func(_ int, name string) {
+				var list []Repair
+				if ask(name, "repairs", &list) == nil { // releases before 0.6.0 repair nothing
+					mu.Lock()
+					repairs[name] = list
+					mu.Unlock()
+				}
+			})
 		})
 		wg.Go(func() {
 			for _, w := range skewWarnings(readClocks(ctx, c)) {
@@ -126,6 +137,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Inf
 	out = append(out, waitingWarnings(stalls)...)
 	out = append(out, silenceWarnings(c, daemons, stalls)...)
 	out = append(out, diskWarnings(stores, badReads)...)
+	out = append(out, repairWarnings(repairs)...)
 	out = append(out, networkWarnings(networks)...)
 	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
 	// Each rank reports the same client.

@@ -84,6 +84,9 @@ func pause(ctx context.Context) bool {
 }
 
 func (s *server) setUp(ctx context.Context) error {
+	if err := s.Mend(ctx); err != nil {
+		return err
+	}
 	if err := s.Unlock(ctx); err != nil {
 		return err
 	}
