@@ -16,6 +16,7 @@ type witnessTransport struct {
 	*raft.NetworkTransport
 	answered   chan struct{}
 	abstention abstention
+	first      firstElection
 
 	mu   sync.Mutex
 	last map[raft.ServerID]witness

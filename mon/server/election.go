@@ -65,6 +65,13 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	if !t.abstention.mayStand() {
 		return errYielded
 	}
+	if err := t.askPreVote(id, to, req, resp); err != nil || !resp.Granted {
+		return err
+	}
+	return t.checkConsent(id, req)
+}
+
+func (t *witnessTransport) askPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	return pastStaleStreams(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 }
 

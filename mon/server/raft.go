@@ -73,6 +73,7 @@ func (d *Daemon) openRaft(how beginning) error {
 	// replies, so a later send can block for good. The follower then gets heartbeats but no entries.
 	p.trans = newWitnessTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: p.peers, MaxPool: pooledStreams, MaxRPCsInFlight: 1, Timeout: 5 * time.Second, Logger: logger}))
+	p.trans.first = d.newFirstElection()
 	if !d.has && how == bootstrap {
 		var servers []raft.Server
 		for _, in := range cfg.Mons {
