@@ -64,15 +64,15 @@ func TestHealthSaysWhyAnOSDEnded(t *testing.T) {
 		says(append(x.reason, "osd.1 is down ("+dir+" on ")...)
 		awaitLastThread(t, pid) // an OSD gives its reason before it closes its store
 	}
-	manifest := filepath.Join(dir, "store", "store.json")
-	if err := os.Rename(manifest, manifest+".away"); err != nil {
+	data := filepath.Join(dir, "store", "block")
+	if err := os.Rename(data, data+".away"); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := c.Run("osd", "--id", "1", "--data", dir); err == nil {
 		t.Fatalf("the OSD has started: %s", out)
 	}
-	says("it was stopped; it cannot start: ", "store.json", "every PG has a copy on a running OSD")
-	if err := os.Rename(manifest+".away", manifest); err != nil {
+	says("it was stopped; it cannot start: ", "block is missing", "every PG has a copy on a running OSD")
+	if err := os.Rename(data+".away", data); err != nil {
 		t.Fatal(err)
 	}
 	c.Start()

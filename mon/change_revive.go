@@ -16,6 +16,15 @@ type PGRevive struct {
 	Interval uint64 // as the operator saw it
 	Heir     clustermap.Member
 	Checked  wire.Epoch `wire:"optional,4"` // see closePG
+	// Salvaged: the last member runs, but its store has lost a part of the PG. It may be the heir.
+	Salvaged bool `wire:"optional,6"`
+}
+
+// onlySalvaged reports whether a PG's last member has said that its store has lost a part of the PG.
+func (l *Leader) onlySalvaged(pg wire.PGID) bool {
+	cfg := l.state.OSD.PGs[pg]
+	stat, reported := l.pgStats[pg]
+	return reported && stat.Salvaged && stat.Interval == cfg.Interval && len(cfg.InSync) == 1
 }
 
 func (c *PGRevive) String() string {
@@ -32,7 +41,7 @@ func (c *PGRevive) apply(e *edit) error {
 		return refuse(ESTALE, "pg %v is in interval %d", c.PG, cfg.Interval)
 	}
 	for _, mb := range cfg.InSync {
-		if !m.StoreGone(mb) {
+		if !m.StoreGone(mb) && !c.Salvaged {
 			return refuse(EPERM, "pg %v: the store of osd.%d (%v) is not known to be gone; start that OSD with it, or, if that disk is dead, with an empty directory", c.PG, mb.ID, mb.UUID)
 		}
 	}

@@ -187,7 +187,8 @@ var verbs = []verb{
 		for _, pg := range m.PGIDs() {
 			if pg.String() == a[0] {
 				heir := clustermap.Member{ID: o.ID, UUID: o.UUID}
-				return &PGRevive{PG: pg, Interval: m.PGs[pg].Interval, Heir: heir, Checked: m.Epoch}, cmp.Or(err, l.checkVersionsForLoss())
+				return &PGRevive{PG: pg, Interval: m.PGs[pg].Interval, Heir: heir, Checked: m.Epoch, Salvaged: l.onlySalvaged(pg)},
+					cmp.Or(err, l.checkVersionsForLoss())
 			}
 		}
 		return nil, fmt.Errorf("there is no pg %s", a[0])
@@ -569,6 +570,7 @@ func (l *Leader) showPGs() any {
 		Coding     *wire.CodingStat `json:"coding,omitempty"`
 		MarkedLost uint64           `json:"marked_lost,omitempty"`
 		NewerOn    []wire.OSDID     `json:"newer_on,omitempty"`
+		Salvaged   bool             `json:"salvaged,omitempty"` // see onlySalvaged
 	}
 	ids := func(ms []clustermap.Member) []int32 {
 		out := []int32{}
@@ -591,6 +593,7 @@ func (l *Leader) showPGs() any {
 			if s.Interval == cfg.Interval {
 				r.State = s.State
 				r.NewerOn = s.NewerOn
+				r.Salvaged = l.onlySalvaged(pg)
 				if r.Waits == "" {
 					r.Waits = s.Waits
 				}

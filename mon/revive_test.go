@@ -33,4 +33,8 @@ func TestALostPGGoesOnWithTheCopyThatIsNamed(t *testing.T) {
 		t.Fatalf("%+v", cfg)
 	}
 	w.refuses(EPERM, revive(1, 2))
+	salvaged := revive(0, 1)
+	w.refuses(EPERM, salvaged)
+	salvaged.Salvaged = true
+	w.do(salvaged)
 }

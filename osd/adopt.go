@@ -97,8 +97,12 @@ func (p *pg) tryActivate() {
 // tick drives the PG's timeouts and background work.
 func (p *pg) tick() {
 	if p.incompleteMember() {
-		p.standing.Forgot()
-		p.set.ProposeLeave("osd.%d has forgotten a part of its copy", p.o.cfg.ID)
+		if !p.learner.Salvaged() { // the store has reported that
+			p.standing.Forgot()
+		}
+		if len(p.set.InSync) > 1 {
+			p.set.ProposeLeave("osd.%d has forgotten a part of its copy", p.o.cfg.ID)
+		}
 		return
 	}
 	switch p.set.Role {

@@ -121,16 +121,19 @@ func (o *OSD) load(id wire.PGID) error {
 		entries = append(entries, e)
 	}
 	p.pgNum, p.numStored = DividedFor(o.store, id), true
-	if p.pgNum <= id.Num {
+	meta := func(prefix string) []wire.KV { return o.store.Meta(id, prefix) }
+	if err := p.learner.Load(meta(recovery.StateKey)); err != nil {
+		return err
+	}
+	if p.pgNum <= id.Num && !(p.pgNum == 0 && p.learner.Salvaged()) {
 		return fmt.Errorf("record %q says %d", pgNumKey, p.pgNum)
 	}
-	meta := func(prefix string) []wire.KV { return o.store.Meta(id, prefix) }
 	if err := p.log.Load(l.Tail, l.Committed, entries, meta); err != nil {
 		return err
 	}
 	p.repairs.Load(meta(repair.ListKey))
 	p.scrubs.Load(meta(scrub.RecordKey))
-	return p.learner.Load(meta(recovery.StateKey))
+	return nil
 }
 
 func (p *pg) primary() bool { return p.set.Role == acting.Primary }

@@ -49,6 +49,8 @@ type PGState struct {
 	MarkedLost uint64 `json:"marked_lost,omitempty"`
 	// NewerOn lists the OSDs outside the in-sync set that have committed writes which this primary lacks.
 	NewerOn []wire.OSDID `json:"newer_on,omitempty"`
+	// Salvaged says that this OSD's store has lost a part of its copy.
+	Salvaged bool `json:"salvaged,omitempty"`
 }
 
 // Filling is a learner as its primary sees it.
@@ -87,6 +89,7 @@ func (p *pg) state() PGState {
 	s.Healing, s.Healed = p.repairs.Counts()
 	s.Objects, s.Bytes, s.PGNum = o.store.Count(p.id), o.store.Bytes(p.id), p.pgNum
 	s.Broken, s.BrokenNames = p.repairs.Broken()
+	s.Salvaged = p.learner.Salvaged()
 	s.DedupClients = p.log.Clients()
 	s.DeepScrubbedAt = p.scrubs.LastDeep() / 1e9
 	if p.primary() {
@@ -140,6 +143,9 @@ func (p *pg) state() PGState {
 		if s.LeaseGiven > 0 {
 			wait("the lease given to %v to run out in %d ms", p.leases.Holder(), s.LeaseGiven)
 		}
+	}
+	if s.Salvaged && len(p.set.InSync) == 1 {
+		wait("the operator: osd.%d is the last member, and has lost a part of its copy", o.cfg.ID)
 	}
 	if p.standing.Outdated() {
 		wait("the operator: osd.%d has acknowledged writes that osd.%d lacks", s.NewerOn[0], o.cfg.ID)

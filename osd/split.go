@@ -62,6 +62,11 @@ func (o *OSD) splitAll() bool {
 		if n == p.pgNum || n == 0 {
 			continue
 		}
+		if p.pgNum == 0 { // a salvage has lost the value
+			p.pgNum = n
+			p.log.SubmitMeta(pgNumKV(n))
+			continue
+		}
 		must.Holdf(n > p.pgNum, "%v: pg_num is %d, and its state is divided for %d", p, n, p.pgNum)
 		if !p.split(n) {
 			return false

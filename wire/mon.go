@@ -168,6 +168,8 @@ type PGStat struct {
 	MarkedLost uint64 `wire:"optional,4"`
 	// NewerOn lists the OSDs outside the in-sync set that have committed writes which the primary lacks.
 	NewerOn []OSDID `wire:"optional,6"`
+	// Salvaged says that the primary's store has lost a part of its copy.
+	Salvaged bool `wire:"optional,6"`
 }
 
 // OSDFailure says that a peer does not answer: one-way, repeated while it is so. Alive takes

@@ -167,6 +167,7 @@ func (d *Daemon) sendStats() {
 			continue
 		}
 		st.NewerOn = s.NewerOn
+		st.Salvaged = s.Salvaged
 		if !s.Active {
 			st.State = "reconciling"
 		} else if len(s.Waits) > 0 {

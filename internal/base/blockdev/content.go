@@ -13,7 +13,7 @@ const (
 	spreadSamples = 1024
 )
 
-// signatures only improve the message: any byte other than zero counts as content.
+// signatures improve the message of Content, for which any byte other than zero counts as content.
 var signatures = []struct {
 	offset      int
 	magic, name string
@@ -66,6 +66,18 @@ func (d *Device) Content() (string, error) {
 		return fmt.Sprint("other data at byte ", at+int64(len(b)-len(bytes.TrimLeft(b, "\x00")))), nil
 	}
 	return "", nil
+}
+
+// HasSignature reports whether the device begins like a known file system, volume or partition table.
+// An unreadable signature counts as none.
+func (d *Device) HasSignature() bool {
+	for _, s := range signatures[1:] { // the first is an OSD's
+		b := make([]byte, len(s.magic))
+		if _, err := d.ReadAt(b, int64(s.offset)); err == nil && string(b) == s.magic {
+			return true
+		}
+	}
+	return false
 }
 
 // Wipe zeroes all that Content reads. It is no secure erase.

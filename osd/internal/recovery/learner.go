@@ -130,9 +130,10 @@ func (l *Learner) Begin() {
 }
 
 // End is called when this OSD has become a member. An incomplete copy stays so, unless it is the only
-// member, which an operator has chosen (pg give-up).
+// member, which an operator has chosen (pg give-up). A salvaged copy may become the only member by
+// itself, so it also waits for the PG to be closed, which has what it lacks marked as lost.
 func (l *Learner) End() {
-	if !l.Whole() && len(l.Set.InSync) > 1 {
+	if !l.Whole() && len(l.Set.InSync) > 1 || l.Salvaged() && !l.env.Map.Closed(l.Set.PG) {
 		return
 	}
 	if l.state.phase != phaseNone {

@@ -22,6 +22,8 @@ const (
 	suspectName = "meta.suspect"
 )
 
+var errBalance = fmt.Errorf("%w, or two objects share a block", errSummary)
+
 // An audit reads all of meta.db once after Open. It checks pages, key order and checksums, and that
 // the summary lists exactly the blocks of the object records, each of them once.
 //
@@ -140,7 +142,7 @@ func (a *audit) step(more func() bool) (done bool, err error) {
 		}
 	}
 	if a.balance != 0 {
-		return false, fmt.Errorf("%w, or two objects share a block", errSummary)
+		return false, errBalance
 	}
 	return true, nil
 }

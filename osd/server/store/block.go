@@ -126,6 +126,8 @@ type blockFile struct {
 
 	recent recentReads
 
+	labelMended bool // of a raw device, when it was opened
+
 	stall   stallWatch
 	syncing sync.Mutex // guards syncErr
 	syncErr error

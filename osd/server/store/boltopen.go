@@ -62,6 +62,8 @@ func readBoltHead(f *os.File) (newest boltHead, err error) {
 		err := binary.Read(io.NewSectionReader(f, at, BlockBytes), binary.NativeEndian, &h)
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			break
+		} else if errors.Is(err, syscall.EIO) { // the other head may be readable
+			continue
 		} else if err != nil {
 			return h, err
 		}

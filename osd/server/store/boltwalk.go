@@ -36,6 +36,11 @@ func (keys badNeighbours) Error() string {
 // Unwrap makes errors.Is(err, ErrCorrupt) true.
 func (badNeighbours) Unwrap() error { return ErrCorrupt }
 
+// isSpoiled reports whether batch.spoil has stored a value. Its key is then sound.
+func isSpoiled(bucket byte, k, v []byte) bool {
+	return bucket == bktOmap && len(v) == sumBytes && binary.LittleEndian.Uint32(v) == ^metaSum(bucket, k, nil)
+}
+
 // checkAbsent is checkSearch for a lookup that has found nothing.
 func checkAbsent(c *bbolt.Cursor, bucket byte, key []byte) error {
 	if bucket != bktOmap {
@@ -44,8 +49,7 @@ func checkAbsent(c *bbolt.Cursor, bucket byte, key []byte) error {
 	var bad badNeighbours
 	err := checkNeighbours(c, bucket, key, func(k, v []byte) error {
 		name, sameOmap := bytes.CutPrefix(k, key[:8])
-		spoiled := len(v) == sumBytes && binary.LittleEndian.Uint32(v) == ^metaSum(bucket, k, nil) // see batch.spoil
-		if sameOmap && !spoiled {
+		if sameOmap && !isSpoiled(bucket, k, v) {
 			if _, err := unsum(bucket, k, v); err != nil {
 				bad = append(bad, string(name))
 			}

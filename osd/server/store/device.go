@@ -46,13 +46,42 @@ func (l DeviceLabel) encode() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// readLabel returns ErrNoStore if there is none.
+// spareLabelAt is where the label is repeated. That is within what a wipe of any release erases.
+const spareLabelAt = 512 << 10
+
+// readLabel returns ErrNoStore if there is none. The spare counts only if nothing else has been
+// put on the device, such as a partition table.
 func readLabel(d *blockdev.Device) (l DeviceLabel, err error) {
 	if d.Bytes < minDeviceBytes || d.Bytes > maxStoreBytes {
 		return l, fmt.Errorf("%s has %d MiB; an OSD needs between %d MiB and %d TiB", d.Name(), d.Bytes>>20, minDeviceBytes>>20, maxStoreBytes>>40)
 	}
+	if l, err = readLabelAt(d, 0); err == nil {
+		return l, nil
+	}
+	if second, secondErr := readLabelAt(d, spareLabelAt); secondErr == nil && !d.HasSignature() {
+		return second, nil
+	}
+	return l, err
+}
+
+// mendLabels writes each of the two labels that differs from l, and reports whether the first did.
+func mendLabels(d *blockdev.Device, l DeviceLabel) (damaged bool, _ error) {
+	for _, at := range []int64{0, spareLabelAt} {
+		if found, err := readLabelAt(d, at); err == nil && found == l {
+			continue
+		}
+		damaged = damaged || at == 0
+		// A whole page, which the kernel need not read first.
+		if _, err := d.WriteAt(append(l.encode(), make([]byte, BlockBytes-labelBytes)...), at); err != nil {
+			return damaged, err
+		}
+	}
+	return damaged, nil
+}
+
+func readLabelAt(d *blockdev.Device, at int64) (l DeviceLabel, err error) {
 	b := make([]byte, labelBytes)
-	if _, err := d.ReadAt(b, 0); err != nil {
+	if _, err := d.ReadAt(b, at); err != nil {
 		return l, err
 	}
 	body, sum := b[:labelBytes-4], binary.LittleEndian.Uint32(b[labelBytes-4:])
@@ -182,6 +211,13 @@ func (b *blockFile) openDevice(sp *super, path string, mode int) (int64, error) 
 		}
 	}
 	if mode == os.O_RDWR {
+		l, err := readLabel(d)
+		if err != nil {
+			return 0, err
+		}
+		if b.labelMended, err = mendLabels(d, l); err != nil {
+			return 0, err
+		}
 		if err := d.Sync(); err != nil {
 			return 0, err
 		}

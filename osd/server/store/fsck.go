@@ -69,7 +69,7 @@ func (c *Check) Do() string {
 	for _, f := range c.Findings {
 		switch f.Kind {
 		case BadData:
-		case BadValue:
+		case BadValue, BadPage, BadLog, DoubleBlock, LostPairs:
 			values = true
 		default:
 			return giveUp
@@ -79,7 +79,7 @@ func (c *Check) Do() string {
 	case c.Found == 0:
 		return ""
 	case values:
-		return "start the OSD, then `capstan pg deep-scrub all`: damaged data and omap values are replaced by good copies. If it does not start, " + giveUp
+		return "start the OSD, then `capstan pg deep-scrub all`: it salvages what is sound, and replicas replace the rest. If it does not start, " + giveUp
 	}
 	return "start the OSD, then `capstan pg deep-scrub all`: damaged blocks are replaced by good copies"
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/base/repairlog"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"
@@ -95,7 +96,7 @@ func TestFsckOfAGoodStore(t *testing.T) {
 }
 
 // A flipped bit in each of the three files, in each kind of thing that they hold, is found and
-// named; and what is found by fsck is refused or read as an error by the store.
+// named; and what is found by fsck is repaired, refused or read as an error by the store.
 func TestFsckNamesWhatIsWrong(t *testing.T) {
 	good := onRealDisk(t)
 	in := func(file string, what []byte, which int) func(t *testing.T, dir string) {
@@ -161,13 +162,15 @@ func TestFsckNamesWhatIsWrong(t *testing.T) {
 			}) {
 				t.Errorf("found: %+v", got.Findings)
 			}
-			if heals := strings.Contains(got.Do(), "deep-scrub"); heals != (c.kind == BadData || c.kind == BadValue) || c.kind != BadData && !strings.Contains(got.Do(), giveUp) {
+			if heals := strings.Contains(got.Do(), "deep-scrub"); heals != (c.kind != BadFile && c.what != "database cut") || c.kind != BadData && !strings.Contains(got.Do(), giveUp) {
 				t.Errorf("what to do: %q", got.Do())
 			}
 			s, err := Open(dir, tight())
 			if c.kind != BadData && c.what != "omap value" && c.what != "database cut" {
 				if err == nil {
-					t.Error("the store opens")
+					if repairs, err := repairlog.Read(dir); err != nil || len(repairs) == 0 {
+						t.Errorf("the store opens without a word: %v", err)
+					}
 					s.Close()
 				}
 				return

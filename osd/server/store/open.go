@@ -6,7 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/repairlog"
+	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd/internal/throttle"
 	"github.com/capstan-fs/capstan/wire"
@@ -14,12 +17,10 @@ import (
 
 // Open opens the store in dir, or makes one when the directory is empty and o.Create is set.
 // What the log holds is applied; when Open returns everything is in the metadata database.
+// Damage is repaired or salvaged where that is possible, and logged in the directory.
 func Open(dir string, o Options) (*Store, error) {
 	o.fill(dir)
-	s, err := openStore(dir, o, false)
-	if errors.Is(err, ErrCorrupt) && !o.simulated() {
-		s, err = openStore(dir, o, true)
-	}
+	s, err := openAndRepair(dir, o)
 	if err != nil {
 		return nil, fmt.Errorf("store %s: %w", dir, err)
 	}
@@ -45,8 +46,37 @@ func (o *Options) simulated() bool {
 	return ok
 }
 
-// openStore does the work of Open. If thorough, it trusts nothing that can be derived again.
-func openStore(dir string, o Options, thorough bool) (_ *Store, err error) {
+// openAndRepair tries the remedies for damage in turn, those that lose nothing first.
+func openAndRepair(dir string, o Options) (*Store, error) {
+	if o.simulated() {
+		return openStore(dir, o, nil)
+	}
+	if err := spare.Mend(filepath.Join(dir, superName), spare.JSON); err != nil {
+		return nil, err
+	}
+	s, cause := openStore(dir, o, nil)
+	if !isDamage(cause) && !errors.Is(cause, ErrFormat) { // a garbled head may name another format
+		return s, cause
+	}
+	if err := mendHeads(dir, o); err != nil {
+		return nil, cause // it names the same file, and says what to do
+	}
+	if s, cause = openStore(dir, o, nil); !isDamage(cause) {
+		return s, cause
+	}
+	if s, cause = openStore(dir, o, cause); !isDamage(cause) {
+		return s, cause
+	}
+	if err := salvage(dir, o, cause); err != nil {
+		return nil, fmt.Errorf("%w (it cannot be salvaged: %s)", cause, causeOf(err))
+	}
+	return openStore(dir, o, nil)
+}
+
+// causeOf is the text of an error without the advice for a store that does not open.
+func causeOf(err error) string { return strings.ReplaceAll(err.Error(), "; "+giveUp, "") }
+
+func newStore(dir string, o Options) *Store {
 	s := &Store{o: o, dir: dir, pgs: map[wire.PGID]*pgState{}, scattered: map[place]uint32{}, omap: newOmapTree(),
 		kick: make(chan struct{}, 1), stop: make(chan struct{}), host: &host{leaving: make(chan struct{})}}
 	s.rekey.work = make(chan struct{}, 1)
@@ -54,6 +84,14 @@ func openStore(dir string, o Options, thorough bool) (_ *Store, err error) {
 	s.synced.L = &s.mu
 	s.unsynced = throttle.NewWindow(unsyncedWindow)
 	s.held.pgs = map[wire.PGID]bool{}
+	return s
+}
+
+var errSuspect = errors.New("the running store has found damage in " + metaName)
+
+// openStore is one attempt of Open. After damage, it trusts nothing that can be derived again.
+func openStore(dir string, o Options, damage error) (_ *Store, err error) {
+	s := newStore(dir, o)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.closeFiles())
@@ -68,7 +106,10 @@ func openStore(dir string, o Options, thorough bool) (_ *Store, err error) {
 		return nil, err
 	}
 	suspect := slices.Contains(names, suspectName)
-	thorough = thorough || suspect
+	if suspect && damage == nil {
+		damage = errSuspect
+	}
+	thorough := damage != nil
 	var metaBytes int64
 	if o.simulated() {
 		s.meta = openCells(o.FS.(cells))
@@ -94,10 +135,25 @@ func openStore(dir string, o Options, thorough bool) (_ *Store, err error) {
 	if err := s.recover(); err != nil {
 		return nil, err
 	}
+	if !o.simulated() {
+		if err := s.recordOpening(damage); err != nil {
+			return nil, err
+		}
+	}
 	if suspect {
 		err = o.FS.Remove(suspectName)
 	}
 	return s, err
+}
+
+// recordOpening logs the damage that a full check has overcome, and updates the spare of store.json.
+func (s *Store) recordOpening(damage error) error {
+	if damage != nil {
+		if err := repairlog.Add(s.dir, causeOf(damage)+"; a full check has rebuilt what can be derived"); err != nil && !noRoom(err) {
+			return err
+		}
+	}
+	return spare.Keep(filepath.Join(s.dir, superName))
 }
 
 // openDirectory reads store.json, after making the store if that is due.
@@ -141,6 +197,11 @@ func (s *Store) openData(sp super) (err error) {
 	}
 	if err != nil {
 		return err
+	}
+	if s.data.labelMended {
+		if err := repairlog.Add(s.dir, "the label of "+sp.Device+" was damaged, and was written again"); err != nil {
+			return err
+		}
 	}
 	s.o.Device = sp.Device
 	s.data.hints()

@@ -63,6 +63,9 @@ func (s *Store) load(rebuild bool) error {
 		}
 	}
 	s.rebuilt = true
+	if current, _ := s.summaryIsCurrent(); current { // a bad stamp is rebuilt like the rest
+		s.outdated = errors.Is(newAudit(s.meta).finish(), errBalance)
+	}
 	return each(bktObj, 8, func(p *pgState, k, v []byte) error {
 		o := object{pg: p, name: string(k)}
 		if err := o.decode(v); err != nil {
@@ -125,15 +128,23 @@ func (s *Store) recover() error {
 	if err := s.appender.start(s.o.FS, end.Pos); err != nil {
 		return fmt.Errorf("%s: %w", walName, err)
 	}
+	if s.outdated {
+		s.doubtAll()
+	}
+	return s.beginIncarnation(end.Mark)
+}
+
+// beginIncarnation stores the first checkpoint of a writer that appends at end.
+func (s *Store) beginIncarnation(end journal.Mark) error {
 	inc := max(end.Inc, s.header.Inc) + 1
-	s.w = journal.NewWriter(end.Mark, inc, s.o.Limits)
+	s.w = journal.NewWriter(end, inc, s.o.Limits)
 	c := s.freeze()
 	if s.alloc.err != nil {
 		return s.alloc.err
 	}
 	s.stampSummary(c.batch, uint64(inc))
-	c.mark = end.Mark
-	h := journal.Header{Expire: end.Mark, Inc: inc, Start: end.Pos, Durable: end.Pos}
+	c.mark = end
+	h := journal.Header{Expire: end, Inc: inc, Start: end.Pos, Durable: end.Pos}
 	if err := s.writeFrozen(); err != nil {
 		return fmt.Errorf("%s: %w", blockName, err)
 	}

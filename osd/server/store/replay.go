@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/journal"
@@ -24,7 +25,7 @@ import (
 func (s *Store) readLog(fn func(at journal.Pos, pl *plan, err error) error) (journal.End, error) {
 	read := s.wal.read(s.header.Expire.Pos)
 	intact, err := journal.Replay(read, s.header, s.o.Limits, func(journal.Record) error { return nil })
-	if err != nil {
+	if err != nil && !errors.Is(err, journal.ErrHole) { // the second pass reports a hole, after the records before it
 		return intact, err
 	}
 	proven := max(intact.Durable, s.header.Durable)

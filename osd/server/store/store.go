@@ -112,8 +112,9 @@ type Store struct {
 	appender walAppender // used by the commit under way
 	logStall stallWatch
 
-	rebuilt bool   // Open computed the summary from the object records
-	audit   *audit // nil if none runs in the background
+	rebuilt  bool   // Open computed the summary from the object records
+	outdated bool   // the summary that it replaced contradicted them
+	audit    *audit // nil if none runs in the background
 
 	pins pins
 

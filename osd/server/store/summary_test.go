@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/repairlog"
 	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
@@ -105,12 +106,12 @@ func TestAuditFollowsUpdatesAndBitmapsAreReloaded(t *testing.T) {
 }
 
 // A large store opens without reading its records. It stops when it finds damage, and the next start
-// repairs the summary or refuses.
+// repairs the summary or salvages the rest.
 func TestDamageIsFoundAfterOpen(t *testing.T) {
 	record := append(pgKey(pgA), "large4"...)
 	for name, c := range map[string]struct {
 		edit    func(metaDB, *batch)
-		refusal string
+		salvage string
 	}{
 		"record": {func(_ metaDB, b *batch) { b.spoil(bktObj, record) }, "large4"},
 		"shared block": {func(m metaDB, b *batch) {
@@ -134,13 +135,10 @@ func TestDamageIsFoundAfterOpen(t *testing.T) {
 				t.Fatalf("the store ended with %v", err)
 			}
 			s, err := Open(dir, asLarge())
-			if c.refusal != "" {
-				if !strings.Contains(fmt.Sprint(err), c.refusal) {
-					t.Fatalf("the next start: %v", err)
-				}
-				return
-			}
 			noError(t, err)
+			if repairs, err := repairlog.Read(dir); len(repairs) != 1 || !strings.Contains(repairs[0], c.salvage) {
+				t.Errorf("the log of repairs has %q, %v", repairs, err)
+			}
 			noError(t, errors.Join(s.audit.finish(), s.verify(), s.Close()))
 			if s = mustOpen(t, dir, asLarge()); s.rebuilt {
 				t.Error("rebuilt twice")

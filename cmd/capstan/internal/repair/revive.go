@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,7 +17,7 @@ import (
 // PGCopies lists the surviving copies of a PG, from which an operator chooses if it is lost.
 type PGCopies struct {
 	PG     string              `json:"pg"`
-	Lost   bool                `json:"lost"` // the stores of all members are gone
+	Lost   bool                `json:"lost"` // the stores of all members are gone, or the last has lost a part
 	InSync []clustermap.Member `json:"in_sync"`
 	Copies []PGCopy            `json:"copies"`           // the newest first
 	Silent []string            `json:"silent,omitempty"` // OSDs that could not be asked, and why
@@ -28,7 +29,7 @@ type PGCopies struct {
 type PGCopy struct {
 	OSD       wire.OSDID `json:"osd"`
 	Role      string     `json:"role"`
-	Whole     bool       `json:"whole"` // false after an unfinished backfill
+	Whole     bool       `json:"whole"` // false after an unfinished backfill, or a salvage of the store
 	Last      string     `json:"log_last"`
 	Committed string     `json:"committed"`
 	Objects   uint64     `json:"objects"`
@@ -41,7 +42,7 @@ func (c *PGCopies) Text() string {
 	var b strings.Builder
 	state := "is served by its members"
 	if c.Lost {
-		state = "is LOST: the stores of all its members are gone"
+		state = "is LOST: no member has a whole copy"
 	}
 	fmt.Fprintf(&b, "pg %s %s\n", c.PG, state)
 	for _, x := range c.Copies {
@@ -90,7 +91,8 @@ func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.I
 		switch {
 		case err != nil:
 			c.Silent = append(c.Silent, fmt.Sprintf("osd.%d does not answer: %v", o, err))
-		case a.Have:
+		case a.Have || a.Role == "primary" && !a.Whole:
+			c.Lost = c.Lost || len(cfg.InSync) == 1 && a.Role == "primary" && !a.Whole
 			c.Copies = append(c.Copies, PGCopy{OSD: o, Role: a.Role, Whole: a.Whole, Last: a.Last.String(), Committed: a.Committed.String(), Objects: a.Objects, last: a.Last})
 		}
 	}
@@ -158,7 +160,7 @@ func (c *PGCopies) loss(osd wire.OSDID) (string, error) {
 	x := c.Copies[i]
 	loss := fmt.Sprintf("pg %s will go on with what osd.%d has: %d objects, the last change of its log is %s. What was written after it had left the PG is lost, if anything was", c.PG, osd, x.Objects, x.Last)
 	if !x.Whole {
-		loss += "; it was being filled when its source was lost: OBJECTS THAT IT LACKS WILL BE GONE"
+		loss += "; it was being filled when its source was lost, or its store was salvaged: OBJECTS THAT IT LACKS WILL BE GONE"
 	}
 	if i > 0 {
 		loss += fmt.Sprintf("; osd.%d has a better copy (log ends at %s)", c.Copies[0].OSD, c.Copies[0].Last)
@@ -179,7 +181,7 @@ func (c *PGCopies) skipReason(osd wire.OSDID) string {
 		return "no OSD that is up has anything of it: `capstan pg give-up` goes on with nothing"
 	case i < 0:
 		return fmt.Sprintf("osd.%d has nothing of it, osd.%d has", osd, c.Copies[0].OSD)
-	case !c.Copies[i].Whole:
+	case !c.Copies[i].Whole && (c.Copies[i].Role != "primary" || len(c.Copies) > 1): // a salvaged member may have the only copy
 		return fmt.Sprintf("osd.%d has a part of a copy: `capstan pg revive %s osd.%d` says what that means", osd, c.PG, osd)
 	case c.Copies[0].last != c.Copies[i].last:
 		return fmt.Sprintf("osd.%d has a better copy", c.Copies[0].OSD)
@@ -240,8 +242,13 @@ func continueLost(ctx context.Context, e *connect.Env, apply bool, choose heirCh
 	}
 	defer m.Close()
 	om, out := m.OSDMap(), []Revived{}
+	salvaged, err := salvagedPGs(ctx, m)
+	if err != nil {
+		return nil, err
+	}
 	for _, id := range om.PGIDs() {
-		if slices.ContainsFunc(om.PGs[id].InSync, func(mb clustermap.Member) bool { return !om.StoreGone(mb) }) {
+		hasMember := slices.ContainsFunc(om.PGs[id].InSync, func(mb clustermap.Member) bool { return !om.StoreGone(mb) })
+		if hasMember && !salvaged[id.String()] {
 			continue
 		}
 		c, err := findCopies(ctx, e, m, self, id.String())
@@ -259,6 +266,26 @@ func continueLost(ctx context.Context, e *connect.Env, apply bool, choose heirCh
 		out = append(out, r)
 	}
 	return out, nil
+}
+
+// salvagedPGs names the PGs whose last member has lost a part of its copy.
+func salvagedPGs(ctx context.Context, m *monc.Client) (map[string]bool, error) {
+	dump, err := connect.MonCommand(ctx, m, "pg", "dump")
+	if err != nil {
+		return nil, err
+	}
+	var rows []struct {
+		PG       string
+		Salvaged bool
+	}
+	if err := json.Unmarshal(dump, &rows); err != nil {
+		return nil, err
+	}
+	salvaged := map[string]bool{}
+	for _, r := range rows {
+		salvaged[r.PG] = r.Salvaged
+	}
+	return salvaged, nil
 }
 
 func revive(ctx context.Context, m *monc.Client, pg string, osd wire.OSDID) error {

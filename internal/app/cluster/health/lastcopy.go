@@ -7,7 +7,8 @@ import (
 
 // adviseOnDisks adds to each OSD_DOWN whether the cluster can do without the OSD's disk.
 func (s *Status) adviseOnDisks() {
-	advice := "; if its store is damaged, it can be replaced: every PG has a copy on a running OSD"
+	advice := "; if its store is damaged, it can be replaced: every PG has a copy on a running OSD" +
+		" (remove the directory `store` in its data directory, after `capstan osd wipe DEVICE` for a raw disk)"
 	if reason := s.whyDisksAreNeeded(); reason != "" {
 		advice = "; keep its disk, which may have the last copy of some data: " + reason
 	}

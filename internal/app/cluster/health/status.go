@@ -161,6 +161,7 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 		Names      []string `json:"broken_names"`
 		MarkedLost uint64   `json:"marked_lost"`
 		NewerOn    []int    `json:"newer_on"`
+		Salvaged   bool
 		Primary    int
 	}
 	if err := json.Unmarshal(dump, &rows); err != nil {
@@ -169,6 +170,10 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 	var marked uint64
 	for _, r := range rows {
 		marked += r.MarkedLost
+		if r.Salvaged {
+			do := fmt.Sprintf("start every OSD that may have a whole copy, which `capstan pg copies %s` lists; otherwise `capstan pg revive all osd.%d --yes` goes on with the rest", r.PG, r.Primary)
+			s.warnFirst(warn("PG_LOST", "pg "+r.PG, do, "pg %s: the store of its last member, osd.%d, has lost a part of it", r.PG, r.Primary))
+		}
 		for _, id := range r.NewerOn {
 			s.warnFirst(warn("PG_OUTDATED", "pg "+r.PG, "", "pg %s: osd.%d has forgotten acknowledged writes, which osd.%d still has", r.PG, r.Primary, id))
 		}
