@@ -4,7 +4,8 @@
 //	test ── signals, nftables, disks ──▶ servers and mounts
 //	     ── system calls ──▶ agents ──▶ mounts
 //
-// `make faults` runs TestFaults, `make fault-times` TestFaultTimes and `make fault-load` TestLoad.
+// `make faults` runs TestFaults, `make fault-damage` TestDamage, `make fault-times` TestFaultTimes and
+// `make fault-load` TestLoad.
 // Package site has the cluster and the kinds of fault, and package absence those of a lone writer.
 // Start at faults_test.go, then checkers_test.go.
 //
@@ -14,8 +15,9 @@
 // Each OSD, and each server's state, is on an ext4 image of its own.
 // A cycle injects one fault, repairs it and waits until the applications go on.
 // The faults are kills, pauses, nftables partitions (also one-way), full disks, and power loss on
-// one or all servers. Power loss shuts ext4 down without flushing its journal or dirty pages; it
-// does not model a disk's own cache. Odd seeds use two ranks. A further cluster runs `CODED_CYCLES`
+// one or all servers. Power loss drops ext4's dirty pages, and drops and tears the sectors that the
+// disks have not flushed (package weakdisk). A blackout also garbles, zeroes or makes unreadable one
+// sector that a file of one server uses, and then does what health asks for. Odd seeds use two ranks. A further cluster runs `CODED_CYCLES`
 // (3) faults while it encodes whatever rests. Another runs `COMPRESSED_CYCLES` (3) while it
 // compresses files of text, random bytes and holes. The seed chooses between copies and the profile
 // 2+1.
@@ -46,6 +48,18 @@
 // Another one aims its faults at snapshots: it kills a rank just after one, and pauses a writer
 // during one. `make fault-bugs` repeats that with a seeded bug for each snapshot rule, and expects
 // it to fail.
+//
+// # Damage
+//
+// `make fault-damage` tries each stored structure of one server with each fault of a disk, during a power
+// cut of all servers. structures_test.go has the tables. One cluster has a directory and a raw disk on
+// each server, and another is encrypted. Trials of different daemons and files share a power cut.
+//
+// After each, all synced files must be right before anybody helps. The commands that health gives must
+// then make the cluster healthy, and health must have named the disk and the cause. That is not demanded
+// of lost writes and of damage to what a daemon may no longer need.
+//
+//	make fault-damage RUN=plain FAULTS='raw/.*/unreadable|older-image'
 //
 // # Sick servers
 //

@@ -14,7 +14,7 @@ import (
 func runEncrypted(t *testing.T, seed uint64, kinds []site.Fault) {
 	cycles := min(site.Number(t, "ENCRYPTED_CYCLES", 3), len(kinds))
 	t.Logf("to repeat: make faults SEED=%d ENCRYPTED_CYCLES=%d", seed, cycles)
-	cl := newCluster(t, "-o restart", site.Options{Disks: true, Ranks: 1 + int(seed%2), Settings: absence.Settings,
+	cl := newCluster(t, "-o restart", site.Options{Disks: true, Weak: true, Ranks: 1 + int(seed%2), Settings: absence.Settings,
 		Limit: time.Duration(15+cycles) * time.Minute})
 	c := cycle{startCheckers(cl, seed), rand.New(rand.NewPCG(seed, 0))}
 	c.rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })

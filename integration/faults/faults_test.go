@@ -129,7 +129,7 @@ const expiryCycles = 30
 
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
 	settings := "mds_balance_min_load = 1\n" + absence.Settings // two ranks then place directories and serve replicas
-	cl := newCluster(t, "-o restart", site.Options{Disks: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: settings,
+	cl := newCluster(t, "-o restart", site.Options{Disks: true, Weak: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: settings,
 		Limit: time.Duration(20+2*cycles) * time.Minute})
 	defer cl.ExplainFailure()
 	if pool != replicated {
@@ -155,4 +155,5 @@ func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool a
 	}
 	c.finish()
 	verifyResting()
+	t.Logf("power cuts have dropped %d unflushed sectors", cl.DroppedSectors)
 }

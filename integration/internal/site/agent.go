@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/internal/sys"
+	"github.com/capstan-fs/capstan/integration/internal/weakdisk"
 	"github.com/capstan-fs/capstan/integration/leash"
 )
 
@@ -20,8 +21,9 @@ import (
 
 const agentArg = "agent"
 
-// Main is the TestMain of a package that starts agents.
+// Main is the TestMain of a package that starts agents or weak disks.
 func Main(m *testing.M) {
+	weakdisk.Main()
 	if len(os.Args) != 3 || os.Args[1] != agentArg {
 		leash.Main(m)
 	} else if err := serveAgent(os.Args[2]); err != nil {

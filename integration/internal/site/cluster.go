@@ -24,6 +24,8 @@ type Cluster struct {
 	Clients []*Client
 	Ranks   int // at least
 
+	DroppedSectors int // by the power cuts of weak disks
+
 	t      *testing.T
 	guest  *Client
 	join   string // the command that gives a host its key
@@ -34,6 +36,8 @@ type Cluster struct {
 type Options struct {
 	Disks    bool // that can fill up and lose power
 	OSDDisks int  // each server has so many OSDs, on disks of their own; needs Disks
+	Weak     bool // the disks have write caches, and can be damaged; needs Disks
+	RawOSD   bool // the last of a server's OSDDisks has no file system; needs Weak
 	Ranks    int
 	OSDSize  string // 1GiB unless set
 	Settings string // lines for the servers' configuration
@@ -72,7 +76,7 @@ func (c *Cluster) AddServer(o Options) {
 	s := &Server{Host: Host{node, c.t}, osdSize: cmp.Or(o.OSDSize, "1GiB")}
 	c.Servers = append(c.Servers, s)
 	if o.Disks {
-		s.disk = newDisk(s.Host, "var")
+		s.disk = newDisk(s.Host, "var", o.Weak)
 	}
 	flags := ""
 	if c.secret != "" {
@@ -80,7 +84,13 @@ func (c *Cluster) AddServer(o Options) {
 		flags = SecretFlag
 	}
 	for i := range o.OSDDisks {
-		d := newDisk(s.Host, fmt.Sprint("disk", i))
+		if o.RawOSD && i == o.OSDDisks-1 {
+			d := newRawDisk(s.Host, fmt.Sprint("disk", i))
+			s.osdDisks = append(s.osdDisks, d)
+			flags += " --osd " + d.device
+			continue
+		}
+		d := newDisk(s.Host, fmt.Sprint("disk", i), o.Weak)
 		s.osdDisks = append(s.osdDisks, d)
 		s.Must("mkdir " + d.dir + "/osd")
 		flags += " --osd " + d.dir + "/osd"

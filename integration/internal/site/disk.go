@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -13,27 +14,53 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/weakdisk"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
-// disk is an ext4 file system on a loop device. A server has one for its state, and may have one for
-// each OSD.
+// disk is a loop device, mostly with an ext4 file system. A server has one for its state, and may have
+// one for each OSD.
 type disk struct {
 	Host
-	dir string
+	dir    string
+	weak   *weakdisk.Disk // nil: what reaches the loop device is durable
+	device string         // of a raw disk, which has nothing at dir
 }
 
-func newDisk(h Host, name string) *disk {
+func newDisk(h Host, name string, weak bool) *disk {
 	harness.Need(h.t, "mkfs.ext4")
-	d := &disk{h, filepath.Join(h.Dir, name)}
+	d := &disk{Host: h, dir: filepath.Join(h.Dir, name)}
 	d.Must("mkdir " + name + " && mkfs.ext4 -q -m 0 -b 4096 -O encrypt -E lazy_itable_init,lazy_journal_init " + name + ".img 2G")
+	if weak {
+		d.weak = weakdisk.Start(h.t, d.dir+".img")
+	}
 	d.mount()
 	h.t.Cleanup(func() { leash.Unmount(d.dir) })
 	return d
 }
 
-func (d *disk) mount() { d.Must("mount -o loop,noinit_itable " + d.dir + ".img " + d.dir) }
+// newRawDisk returns a weak one.
+func newRawDisk(h Host, name string) *disk {
+	harness.Need(h.t, "losetup")
+	d := &disk{Host: h, dir: filepath.Join(h.Dir, name)}
+	d.Must("truncate -s 96M " + name + ".img")
+	d.weak = weakdisk.Start(h.t, d.dir+".img")
+	d.device = strings.TrimSpace(d.Must("losetup --find --show " + d.weak.Path))
+	h.t.Cleanup(func() { d.Must("losetup --detach " + d.device) })
+	return d
+}
+
+func (d *disk) mount() {
+	switch {
+	case d.device != "":
+		d.Must("blockdev --flushbufs " + d.device)
+	case d.weak != nil:
+		d.Must("mount -o loop,noinit_itable " + d.weak.Path + " " + d.dir)
+	default:
+		d.Must("mount -o loop,noinit_itable " + d.dir + ".img " + d.dir)
+	}
+}
 
 // EXT4_IOC_SHUTDOWN and its flag EXT4_GOING_FLAGS_NOLOGFLUSH, from fs/ext4/ext4.h.
 const (
@@ -43,12 +70,28 @@ const (
 
 // losePower drops the dirty pages and the open journal transaction. No process may use the disk.
 func (d *disk) losePower() {
-	unsynced := filepath.Join(d.dir, "unsynced")
-	dir, err := os.Open(d.dir)
-	must(d.t, errors.Join(err, os.WriteFile(unsynced, []byte("data"), 0o644)))
-	must(d.t, errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), iocShutdown, noLogFlush), dir.Close()))
-	testkit.Await(d.t, "the unmount of a disk", func() error { return unix.Unmount(d.dir, 0) })
+	d.shutDown()
+	d.boot()
+}
+
+// shutDown is the first half of losePower. It also drops what a weak disk has lost since its CutPower.
+func (d *disk) shutDown() {
+	if d.device != "" {
+		d.Must("blockdev --flushbufs " + d.device)
+	} else {
+		dir, err := os.Open(d.dir)
+		must(d.t, errors.Join(err, os.WriteFile(filepath.Join(d.dir, "unsynced"), []byte("data"), 0o644)))
+		must(d.t, errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), iocShutdown, noLogFlush), dir.Close()))
+		testkit.Await(d.t, "the unmount of a disk", func() error { return unix.Unmount(d.dir, 0) })
+	}
+	if d.weak != nil {
+		d.weak.RestorePower()
+	}
+}
+
+func (d *disk) boot() {
 	d.mount()
+	unsynced := filepath.Join(d.dir, "unsynced")
 	if data, _ := os.ReadFile(unsynced); len(data) > 0 { // mostly there is no such file
 		d.t.Fatal("the power loss kept an unsynced write")
 	}

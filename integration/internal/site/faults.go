@@ -86,7 +86,7 @@ var Faults = []Fault{
 		s := c.server()
 		return s.Name, c.powerOff(s)
 	}},
-	{"blackout", func(c Injector) (string, func()) { return "all servers", c.powerOff(c.Cluster.Servers...) }},
+	{"blackout", Injector.blackout},
 }
 
 // Pair is a fault of a client, and one of a server while it lasts. The second is none that sets a
@@ -155,31 +155,6 @@ func (c Injector) client() *Client {
 func (Injector) kill(h Host, process string) (string, func()) {
 	h.Signal(process, syscall.SIGKILL)
 	return h.Name, nil
-}
-
-// powerOff isolates the servers first, so that their peers see silence and no reset.
-func (c Injector) powerOff(servers ...*Server) (powerOn func()) {
-	var paths []harness.Path
-	for _, s := range servers {
-		paths = append(paths, harness.Isolation(s.Node)...)
-	}
-	c.Cluster.LAN.Partition(paths...)
-	for _, s := range servers {
-		s.Signal(AnyProcess, syscall.SIGKILL)
-	}
-	for _, s := range servers {
-		s.AwaitEnd(AnyProcess)
-		for _, d := range s.disks() {
-			d.losePower()
-		}
-		s.Must("ss --kill --tcp --all >/dev/null") // a reboot forgets the sockets too
-	}
-	return func() {
-		c.Cluster.LAN.Heal()
-		for _, s := range servers {
-			s.Start()
-		}
-	}
 }
 
 // Duration says how long a fault lasts. It is often too short for any timeout, and otherwise near the
