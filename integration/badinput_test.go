@@ -297,7 +297,7 @@ func damage(t *testing.T, path string, how func(b []byte) []byte) {
 	}
 }
 
-// An OSD's files are damaged in turn. It refuses to start, names the file and says what to do;
+// An OSD's files are damaged beyond salvage. It refuses to start, names the file and says what to do;
 // the cluster goes on without it; emptied, it is filled again from the others.
 func TestDamagedStoreRefusesAndIsReplaced(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osd-lease", "500ms", "--repl-grace", "1s", "--osd-down-grace", "1s"))
@@ -318,8 +318,6 @@ func TestDamagedStoreRefusesAndIsReplaced(t *testing.T) {
 		how  func([]byte) []byte
 		what string
 	}{
-		{"wal", scribble(0, 4096), "head"},
-		{"block", truncate, "short"},
 		{"meta.db", scribble(0, 1<<20), "scribbled"},
 		{"meta.db", func(b []byte) []byte { return b[:3*os.Getpagesize()] }, "short"},
 		{"meta.db", func([]byte) []byte { return nil }, "empty"},

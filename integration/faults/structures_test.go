@@ -57,7 +57,7 @@ var osdStructures = []structure{
 	{"data-head", dataFile, ofSectors, start, `(head of block|label of \S+) was damaged`},
 	{"log-head", "store/wal", ofSectors, start, `head of wal was damaged`},
 	{"log-record", "store/wal", ofSectors, (*round).markerIn, ``}, // a checkpoint may have passed it
-	{"database-head", "store/meta.db", ofSectors, func(*round, string) int64 { return 40 }, ``},
+	{"database-head", "store/meta.db", ofSectors, func(*round, string) int64 { return 40 }, `head of meta\.db was damaged`},
 	{"database-page", "store/meta.db", ofSectors, (*round).leafIn, `meta\.db`},
 	{"log", "store/wal", ofLargeFiles, nil, `wal is (truncated|missing)`},
 	{"data-file", dataFile, ofLargeFiles, nil, `block (was cut|is missing)`},

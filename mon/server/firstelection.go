@@ -16,8 +16,9 @@ import (
 // so a crash begins the wait anew. A voter that is dead or cut off delays the election by the patience,
 // after which a majority decides as usual.
 
-// firstElectionPatience is in election timeouts.
-const firstElectionPatience = 10
+// firstElectionPatience is in election timeouts. It ends before a damaged monitor gives up waiting for the
+// quorum of the others. Only tests change it.
+var firstElectionPatience time.Duration = 6
 
 var errNotUnanimous = errors.New("after a restart, this monitor waits for the consent of every voter")
 

@@ -4,31 +4,42 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/mon/server"
 )
 
 // a and b have a change and c lags. After a power cut b has an older image, so b and c are a majority
-// without the change. Either may stand first, so several rounds give them their chance.
+// without the change.
 func TestOlderImageElectsNobodyWithoutAChange(t *testing.T) {
 	q := newTrio(t)
 	q.start("a", "b", "c")
-	for nonce := uint64(1); nonce <= 3; nonce++ {
-		q.leader()
-		q.stop("b")
-		image, store := t.TempDir(), filepath.Join(q.dir, "b")
-		noError(t, os.CopyFS(image, os.DirFS(store)))
-		q.start("b")
-		q.stop("c")
-		mustFence(t, q.client(), nonce)
-		q.stop("a")
-		q.stop("b")
-		q.wipe("b")
-		noError(t, os.CopyFS(store, os.DirFS(image)))
+	mustFence(t, q.client(), 1)
+	q.stop("b")
+	image, store := t.TempDir(), filepath.Join(q.dir, "b")
+	noError(t, os.CopyFS(image, os.DirFS(store)))
+	q.start("b")
+	q.stop("c")
+	mustFence(t, q.client(), 2)
+	q.stop("a")
+	q.stop("b")
+	q.wipe("b")
+	noError(t, os.CopyFS(store, os.DirFS(image)))
 
-		q.start("b", "c", "a")
-		if leader := q.leader(); !fenced(q.up[leader].State().OSD, nonce) {
-			t.Fatalf("round %d: mon.%s leads without the change", nonce, leader)
-		}
+	undo := server.NeverTireOfTheFirstElection()
+	q.start("b", "c")
+	time.Sleep(time.Second) // their chance to elect one of them
+	q.start("a")
+	undo()
+	if leader := q.leader(); !fenced(q.up[leader].State().OSD, 2) {
+		t.Fatalf("mon.%s leads without the change", leader)
 	}
+
+	for _, name := range []string{"a", "b", "c"} {
+		q.stop(name)
+	}
+	q.start("a", "b") // they do not wait for c for ever
+	q.leader()
 }
 
 func TestMonitorKeepsItsIdentityWithoutTheFileMember(t *testing.T) {

@@ -31,7 +31,11 @@ type disk struct {
 func newDisk(h Host, name string, weak bool) *disk {
 	harness.Need(h.t, "mkfs.ext4")
 	d := &disk{Host: h, dir: filepath.Join(h.Dir, name)}
-	d.Must("mkdir " + name + " && mkfs.ext4 -q -m 0 -b 4096 -O encrypt -E lazy_itable_init,lazy_journal_init " + name + ".img 2G")
+	features := "encrypt"
+	if weak {
+		features += ",^metadata_csum" // a torn superblock would fail its checksum, and need e2fsck
+	}
+	d.Must("mkdir " + name + " && mkfs.ext4 -q -m 0 -b 4096 -O " + features + " -E lazy_itable_init,lazy_journal_init " + name + ".img 2G")
 	if weak {
 		d.weak = weakdisk.Start(h.t, d.dir+".img")
 	}

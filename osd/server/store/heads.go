@@ -5,7 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/internal/base/repairlog"
@@ -93,4 +98,47 @@ func replaceLog(o Options, id wire.UUID) error {
 		return err
 	}
 	return o.FS.SyncDir()
+}
+
+// mendDatabaseHead replaces a damaged one of bbolt's two heads with the other. bbolt would use that
+// too, but say nothing, and it cannot pass over an unreadable one. If the newer head is the one that is
+// lost, the log still has what its checkpoint stored, or the store has forgotten writes.
+func mendDatabaseHead(dir string) (err error) {
+	f, err := os.OpenFile(filepath.Join(dir, metaName), os.O_RDWR, 0)
+	if err != nil {
+		return nil // the opening reports it, unless the store is new
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
+		return nil // likewise
+	}
+	h, err := readBoltHead(f)
+	if err != nil {
+		return nil // likewise
+	}
+	h.Page = 1 - h.Page
+	at := int64(h.Page) * int64(h.PageSize)
+	var other boltHead
+	if binary.Read(io.NewSectionReader(f, at, BlockBytes), binary.NativeEndian, &other) == nil {
+		stored := other.Sum
+		if _, err := other.seal(); err != nil || other.Sum == stored {
+			return err
+		}
+	}
+	if err := repairlog.Add(dir, fmt.Sprintf("a head of %s was damaged, and was written again", metaName)); err != nil {
+		return err
+	}
+	h.Commit--
+	head, err := h.seal()
+	if err != nil {
+		return err
+	}
+	page := make([]byte, h.PageSize)
+	binary.NativeEndian.PutUint64(page, h.Page)
+	binary.NativeEndian.PutUint16(page[8:], boltMetaPage)
+	copy(page[boltPageHeader:], head)
+	if _, err := f.WriteAt(page, at); err != nil {
+		return err
+	}
+	return f.Sync()
 }

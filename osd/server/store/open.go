@@ -54,6 +54,9 @@ func openAndRepair(dir string, o Options) (*Store, error) {
 	if err := spare.Mend(filepath.Join(dir, superName), spare.JSON); err != nil {
 		return nil, err
 	}
+	if err := mendDatabaseHead(dir); err != nil {
+		return nil, fmt.Errorf("%s: %w", metaName, err)
+	}
 	s, cause := openStore(dir, o, nil)
 	if !isDamage(cause) && !errors.Is(cause, ErrFormat) { // a garbled head may name another format
 		return s, cause

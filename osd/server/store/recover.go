@@ -131,30 +131,34 @@ func (s *Store) recover() error {
 	if s.outdated {
 		s.doubtAll()
 	}
-	return s.beginIncarnation(end.Mark)
+	c, h, err := s.beginIncarnation(end.Mark)
+	if err != nil {
+		return err
+	}
+	s.finish(c, h)
+	s.count.Checkpoints = 0
+	return nil
 }
 
-// beginIncarnation stores the first checkpoint of a writer that appends at end.
-func (s *Store) beginIncarnation(end journal.Mark) error {
+// beginIncarnation stores the first checkpoint of a writer that appends at end. It frees no block.
+func (s *Store) beginIncarnation(end journal.Mark) (*checkpoint, journal.Header, error) {
 	inc := max(end.Inc, s.header.Inc) + 1
 	s.w = journal.NewWriter(end, inc, s.o.Limits)
 	c := s.freeze()
 	if s.alloc.err != nil {
-		return s.alloc.err
+		return nil, journal.Header{}, s.alloc.err
 	}
 	s.stampSummary(c.batch, uint64(inc))
 	c.mark = end
 	h := journal.Header{Expire: end, Inc: inc, Start: end.Pos, Durable: end.Pos}
 	if err := s.writeFrozen(); err != nil {
-		return fmt.Errorf("%s: %w", blockName, err)
+		return nil, h, fmt.Errorf("%s: %w", blockName, err)
 	}
 	c.batch.set(bktState, []byte("header"), h.Encode())
 	if err := s.updateMetaWith(c.batch, func(error) bool { return false }); err != nil {
-		return fmt.Errorf("%s: %w", metaName, err)
+		return nil, h, fmt.Errorf("%s: %w", metaName, err)
 	}
-	s.finish(c, h)
-	s.count.Checkpoints = 0
-	return nil
+	return c, h, nil
 }
 
 // replay applies one transaction of the log.

@@ -104,7 +104,7 @@ func (s *Store) salvageInto(path string, old *os.File) (*losses, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.beginIncarnation(journal.Mark{Pos: start}); err != nil {
+	if _, _, err := s.beginIncarnation(journal.Mark{Pos: start}); err != nil {
 		return nil, err
 	}
 	// A record of the log that could not be applied may have taken blocks. Open counts them anew.

@@ -134,6 +134,12 @@ func TestDamagedStoreOpensForTheRest(t *testing.T) {
 		{"omap key out of order", change(metaName, "name-2-0-30", "zame-2-0-30"), 1, 1, "out of order"},
 		{"named values", change(metaName, "of the PG", "of the QG"), 0, 3, `value "value"`},
 		{"position of the log", change(metaName, "header\x01", "header\x00"), 3, 3, `"header"`},
+		{"head of the database", func(dir string) {
+			editFile(t, filepath.Join(dir, metaName), func(b []byte) []byte { clear(b[:512]); return b })
+		}, 0, 0, "head of meta.db"},
+		{"other head of the database", func(dir string) {
+			editFile(t, filepath.Join(dir, metaName), func(b []byte) []byte { clear(b[BlockBytes:][:512]); return b })
+		}, 0, 0, "head of meta.db"},
 		{"record of the log", change(walName, "object-1-20", "object-1-21"), 2, 3, "lost acknowledged"},
 		{"head of the log", change(walName, "CAPWAL", "\x00\x00\x00\x00\x00\x00"), 0, 0, "head of wal"},
 		{"format of the log", change(walName, "CAPWAL\x00\x02", "CAPWAL\x00\x06"), 0, 0, "head of wal"},

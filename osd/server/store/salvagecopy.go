@@ -46,6 +46,9 @@ func copyRecords(old *os.File, to metaDB, blocks uint64) (*losses, error) {
 		}
 		c.endGap(nil)
 	}
+	if len(c.lost.gaps[bktPG]) > 0 && len(c.lost.gaps[bktMeta]) > 0 { // a PG that is gone would pass for an empty one
+		return nil, errors.New("nothing says which PGs it has had")
+	}
 	c.markOmapGaps()
 	return c.lost, to.update(c.batch)
 }

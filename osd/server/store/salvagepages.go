@@ -13,6 +13,7 @@ import (
 const (
 	boltBranchPage = 1
 	boltLeafPage   = 2
+	boltMetaPage   = 4
 	// boltElementBytes is the size of a page's element, and of the header of a bucket.
 	boltElementBytes = 16
 	maxBoltDepth     = 32
