@@ -13,6 +13,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -130,6 +131,12 @@ func (c *campaign) injector() site.Injector { return site.Injector{Cluster: c.Cl
 // try first stops the victim and syncs its disks, so that the structures stay where they are found.
 func (c *campaign) try(trials []trial) {
 	r := c.begin()
+	for _, x := range trials {
+		if x.harm == lostWrite || x.harm == older { // the database is written only by checkpoints
+			path, _ := r.find(x)
+			testkit.Await(c.t, "a write to "+path, func() bool { return len(r.victim.Locate(path).Written()) > 0 })
+		}
+	}
 	r.victim.Pause(site.AnyProcess)
 	var done, ofDisks []trial
 	for _, x := range trials {
@@ -165,19 +172,17 @@ func (c *campaign) try(trials []trial) {
 	}
 }
 
+// tryOlderImage demands no warning. An OSD that starts after the others have dropped it is just behind.
 func (c *campaign) tryOlderImage() {
 	r := c.begin()
 	c.t.Logf("round %d on %s: %s", c.rounds, r.victim.Name, olderImage)
-	warnings := c.end(c.injector().PowerOffAndDamage(func() func() {
+	c.end(c.injector().PowerOffAndDamage(func() func() {
 		return func() {
 			for _, d := range r.victim.WeakDisks() {
 				d.Rewind(d.Written())
 			}
 		}
 	}, c.Servers...))
-	for _, o := range r.victim.OSDs() {
-		c.wantNamed(warnings, string(olderImage), o, "has forgotten acknowledged writes")
-	}
 }
 
 func (c *campaign) wantNamed(warnings []health.Warning, what string, place site.OSD, cause string) {

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Disk is the test's end. Only CutPower and Mark may be called while a file system on it is mounted.
+// Disk is the test's end. Only CutPower, Mark and Written may be called while a file system on it is mounted.
 type Disk struct {
 	// Path is the file for the loop device.
 	Path string

@@ -86,5 +86,5 @@ var monQueries = map[string]wire.Role{
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
 var daemonQueries = []string{"audit", "audit-backlog", "bad-reads", "balance", "caps", "client-clocks", "client-levels", "config", "damage", "encryption", "failing-schedules", "health", "help", "kept", "locks", "long-waits", "maps", "mirrors",
-	"metrics", "network", "objects", "ops", "path", "paths", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "schedules", "sessions", "slow", "stats", "status", "store",
+	"metrics", "network", "objects", "ops", "path", "paths", "perf", "pgs", "quorum", "raft", "rank", "repairs", "saved-maps", "schedules", "sessions", "slow", "stats", "status", "store",
 	"subtrees", "throttle", "top", "trace-read", "users", "version", "why"}

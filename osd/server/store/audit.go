@@ -39,6 +39,8 @@ type audit struct {
 	bucket  int        // index in buckets
 	from    []byte     // the smallest key that was not visited
 	balance uint64
+
+	pages pageCheck // follows the records
 }
 
 func newAudit(db metaDB) *audit {
@@ -144,7 +146,11 @@ func (a *audit) step(more func() bool) (done bool, err error) {
 	if a.balance != 0 {
 		return false, errBalance
 	}
-	return true, nil
+	for {
+		if done, err := a.pages.step(a.db); done || err != nil || !more() {
+			return done, err
+		}
+	}
 }
 
 func (a *audit) finish() error {

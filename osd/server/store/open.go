@@ -125,6 +125,11 @@ func openStore(dir string, o Options, damage error) (_ *Store, err error) {
 	if err := s.openLog(); err != nil {
 		return nil, err
 	}
+	if thorough {
+		if err := checkAllPages(s.meta); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.load(thorough); err != nil {
 		return nil, err
 	}

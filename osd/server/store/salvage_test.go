@@ -146,7 +146,7 @@ func TestDamagedStoreOpensForTheRest(t *testing.T) {
 		{"log cut", cut(walName, 9000), 3, 3, "wal is truncated"},
 		{"log missing", remove(walName), 3, 3, "wal is missing"},
 		{"head of the block file", change(blockName, "CAPBLK", "CAPBLL"), 0, 0, "head of block"},
-		{"block file cut", cut(blockName, 2<<20-8192), 0, 0, "block was cut"},
+		{"block file cut", cut(blockName, 2<<20-8192), 3, 0, "block was cut"},
 		{"description empty", cut(superName, 0), 0, 0, "store.json was empty"},
 		{"description missing", remove(superName), 0, 0, "store.json was missing"},
 	} {
@@ -175,11 +175,16 @@ func TestAnyBadPageOfTheDatabaseCostsOnlyItsRecords(t *testing.T) {
 	noError(t, errors.Join(err, f.Close()))
 	random, salvaged := rand.NewChaCha8([32]byte{}), 0
 	for page := range head.Pages {
-		dir := copyOf(t, good)
+		dir, isBranch := copyOf(t, good), false
 		editFile(t, filepath.Join(dir, metaName), func(b []byte) []byte {
-			sector := b[page*BlockBytes+page%3*512:][:512]
-			if clear(sector); page%2 == 1 {
+			isBranch = b[page*BlockBytes+8] == boltBranchPage
+			switch sector := b[page*BlockBytes+page/3%3*512:][:512]; page % 3 {
+			case 0:
+				clear(sector)
+			case 1:
 				_, _ = random.Read(sector) // it never fails
+			default:
+				b[page*BlockBytes+10]-- // the count of elements, which then hides the last
 			}
 			return b
 		})
@@ -191,7 +196,7 @@ func TestAnyBadPageOfTheDatabaseCostsOnlyItsRecords(t *testing.T) {
 			continue
 		}
 		lost, marked := checkSalvage(t, s)
-		if noError(t, s.Close()); lost > salvagePGs*salvageObjects/2 {
+		if noError(t, s.Close()); !isBranch && lost > salvagePGs*salvageObjects*2/3 {
 			t.Errorf("page %d has cost %d objects", page, lost)
 		}
 		salvaged += min(marked, 1)

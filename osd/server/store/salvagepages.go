@@ -24,6 +24,9 @@ type pageReader struct {
 	file *os.File
 	head boltHead
 	size uint64 // of the file, which may be cut
+
+	from       []byte // leaves that end before it are passed over
+	layoutOnly bool   // a page need not begin as its parent says
 }
 
 // element is a pair of a leaf, or the first key and the page of a branch's child.
@@ -114,7 +117,7 @@ func (r *pageReader) roots() (map[byte][]byte, error) {
 	}
 	for _, bucket := range buckets {
 		if found[bucket] == nil && bucket != bktSummary {
-			return nil, fmt.Errorf("the root page of %s is unreadable", metaName)
+			return nil, fmt.Errorf("%w: the root page of %s is unreadable", ErrCorrupt, metaName)
 		}
 	}
 	return found, nil
@@ -160,20 +163,21 @@ func (r *pageReader) walkPage(id uint64, firstKey []byte, depth int, sink record
 // have left the page of another range there, whose records are outdated.
 func (r *pageReader) visit(page, firstKey []byte, depth int, sink recordSink) error {
 	elements, leaf, err := elementsOf(page)
-	if err != nil || depth > 0 && len(elements) == 0 {
+	comparesKeys := depth > 0 && !r.layoutOnly
+	if err != nil || comparesKeys && len(elements) == 0 {
 		sink.gap()
 		return nil
 	}
-	if depth > 0 && !bytes.Equal(elements[0].key, firstKey) {
+	if comparesKeys && !bytes.Equal(elements[0].key, firstKey) {
 		sink.gap()
 		if leaf && sink.isSound(elements[0].key, elements[0].value) {
 			return nil
 		}
 	}
-	for _, e := range elements {
+	for i, e := range elements {
 		if leaf {
 			err = sink.record(e.key, e.value)
-		} else {
+		} else if r.from == nil || i+1 == len(elements) || bytes.Compare(elements[i+1].key, r.from) > 0 {
 			err = r.walkPage(e.child, e.key, depth+1, sink)
 		}
 		if err != nil {
