@@ -112,6 +112,9 @@ func mendDatabaseHead(dir string) (err error) {
 	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
 		return nil // likewise
 	}
+	if err := readByPage(f); err != nil {
+		return err
+	}
 	h, err := readBoltHead(f)
 	if err != nil {
 		return nil // likewise
@@ -142,3 +145,6 @@ func mendDatabaseHead(dir string) (err error) {
 	}
 	return f.Sync()
 }
+
+// readByPage turns off the read-ahead of f, with which one unreadable page fails its neighbours too.
+func readByPage(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) }

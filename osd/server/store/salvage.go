@@ -41,6 +41,10 @@ func salvage(dir string, o Options, cause error) (err error) {
 	if err := unix.Flock(int(old.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return fmt.Errorf("%w: lock %s: %w", ErrBusy, metaName, err)
 	}
+	// Earlier attempts have left large units of the page cache, which fail as a whole.
+	if err := errors.Join(unix.Fadvise(int(old.Fd()), 0, 0, unix.FADV_DONTNEED), readByPage(old)); err != nil {
+		return err
+	}
 	fresh := filepath.Join(dir, salvagedName)
 	if err := os.RemoveAll(fresh); err != nil {
 		return err
