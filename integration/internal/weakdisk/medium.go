@@ -120,7 +120,8 @@ func (m *Medium) undo(log undoLog, pages []int64) (err error) {
 func (m *Medium) Mark(on bool, _ *bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.sinceMark = nil; on {
+	m.sinceMark = nil
+	if on {
 		m.sinceMark = undoLog{}
 	}
 	return nil

@@ -196,7 +196,8 @@ func TestAnyBadPageOfTheDatabaseCostsOnlyItsRecords(t *testing.T) {
 			continue
 		}
 		lost, marked := checkSalvage(t, s)
-		if noError(t, s.Close()); !isBranch && lost > salvagePGs*salvageObjects*2/3 {
+		noError(t, s.Close())
+		if !isBranch && lost > salvagePGs*salvageObjects*2/3 {
 			t.Errorf("page %d has cost %d objects", page, lost)
 		}
 		salvaged += min(marked, 1)
