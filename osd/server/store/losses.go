@@ -93,6 +93,9 @@ func (l *losses) mayLackRecord(p *pgState, name string) bool {
 // beforeReplay notes the remnants that a transaction makes. They would have a current version, and
 // only a part of their content.
 func (l *losses) beforeReplay(s *Store, pl *plan) error {
+	if s.lacksSplitFor(pl.t) { // the replay ends here, and the PG must not come to exist
+		return nil
+	}
 	p := s.pg(pl.t.PG)
 	for _, x := range pl.t.Objs {
 		o, err := s.object(p, x.Name)

@@ -4,10 +4,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // load reads what the last checkpoint stored: PGs with logs and values, and the blocks that are
@@ -163,6 +165,9 @@ func (s *Store) beginIncarnation(end journal.Mark) (*checkpoint, journal.Header,
 
 // replay applies one transaction of the log.
 func (s *Store) replay(pl *plan) error {
+	if s.lacksSplitFor(pl.t) {
+		return fmt.Errorf("%w: %s has lost the split that made pg %v", ErrCorrupt, metaName, pl.t.PG)
+	}
 	p := s.pg(pl.t.PG)
 	for k := range pl.t.Objs {
 		for _, x := range pl.objOps(k) {
@@ -181,4 +186,27 @@ func (s *Store) replay(pl *plan) error {
 	}
 	must.Holdf(s.reserved <= s.alloc.free, "replay needs %d blocks, %d free", s.reserved, s.alloc.free)
 	return nil
+}
+
+// lacksSplitFor reports whether t continues a PG that the database is not yet divided for. A split is
+// not in the log, so a database that has lost its last commits cannot get it back from there.
+func (s *Store) lacksSplitFor(t *osd.Txn) bool {
+	if s.o.Owner == "" { // only an OSD begins each PG with its pg_num
+		return false
+	}
+	namesPGNum := func(kv wire.KV) bool {
+		_, ok := osd.PGNumIn(kv)
+		return ok
+	}
+	if p := s.pgs[t.PG]; p != nil && !p.empty() || t.RemovePG || slices.ContainsFunc(t.Meta, namesPGNum) {
+		return false
+	}
+	for id, p := range s.pgs {
+		for key, val := range p.meta {
+			if n, ok := osd.PGNumIn(wire.KV{Key: key, Val: val}); ok && id.Pool == t.PG.Pool && n <= t.PG.Num {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -230,3 +230,21 @@ func TestOSDTakesASalvagedPGWithoutItsValues(t *testing.T) {
 	}
 	noError(t, s.Close())
 }
+
+// The child's transaction alone would make a PG without the objects that the split gave it.
+func TestLogEndsAtASplitThatTheDatabaseHasLost(t *testing.T) {
+	dir, o := t.TempDir(), salvageOptions()
+	o.Owner = "osd.0"
+	s := mustOpen(t, dir, o)
+	parent, child := put("a", 1, 0, fill(9, 'a')), put("b", 2, 0, fill(9, 'b'))
+	parent.PG, child.PG = salvagePG(0), salvagePG(1)
+	parent.Meta = []wire.KV{{Key: "pg_num", Val: []byte{0, 0, 0, 1}}}
+	noError(t, errors.Join(storetest.Do(s, parent), s.Checkpoint(), storetest.Do(s, child)))
+	left := copyOf(t, dir)
+	noError(t, s.Close())
+	s = mustOpen(t, left, o)
+	if pgs := s.PGs(); len(pgs) != 1 || osd.Whole(s, parent.PG) {
+		t.Errorf("the store has the PGs %v, and the parent is whole: %v", pgs, osd.Whole(s, parent.PG))
+	}
+	noError(t, s.Close())
+}
