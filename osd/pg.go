@@ -125,7 +125,7 @@ func (o *OSD) load(id wire.PGID) error {
 	if err := p.learner.Load(meta(recovery.StateKey)); err != nil {
 		return err
 	}
-	if p.pgNum <= id.Num && !(p.pgNum == 0 && p.learner.Salvaged()) {
+	if p.pgNum <= id.Num && (p.pgNum != 0 || !p.learner.Salvaged()) {
 		return fmt.Errorf("record %q says %d", pgNumKey, p.pgNum)
 	}
 	if err := p.log.Load(l.Tail, l.Committed, entries, meta); err != nil {

@@ -80,7 +80,7 @@ func (p *pgState) recordKeys() []wire.PGID {
 // lacksRecords spares a PG that only borders on a gap, if its count shows that.
 func (l *losses) lacksRecords(under wire.PGID) bool {
 	hasSummary := len(l.objectsHad) > 0 && len(l.gaps[bktSummary]) == 0
-	return l.touch(bktObj, under) && !(hasSummary && l.objectsHad[under] == l.objectsLeft[under])
+	return l.touch(bktObj, under) && (!hasSummary || l.objectsHad[under] != l.objectsLeft[under])
 }
 
 func (l *losses) mayLackRecord(p *pgState, name string) bool {
