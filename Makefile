@@ -267,4 +267,4 @@ lock-coverage: # the rows of the lock tables that running ranks enter, and why t
 
 .PHONY: explore
 explore: # every state of all models of locks, sessions and loans, with counts: about an hour on one core, 8 GB
-	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker ./mds/internal/cut ./internal/base/sessiontable
+	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker ./mds/internal/cut ./internal/base/sessiontable ./mds/internal/readreplica

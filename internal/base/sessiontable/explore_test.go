@@ -13,12 +13,21 @@ type step struct {
 	name     string
 	possible func(w *world, i int) bool
 	do       func(w *world, i int)
-	progress bool // it is no fault, and happens at once to a healthy host
+	kind     stepKind
 }
+
+type stepKind uint8
+
+const (
+	anyTime stepKind = iota
+	// The others are no faults. For host 1 they happen at once, unless it has to take part and is cut off.
+	byHost
+	byCluster
+)
 
 func mayAsk(w *world, i int) bool {
 	h := &w.hosts[i]
-	return w.clientRow(i).Sends && h.asks == noRight && !h.unmounted
+	return w.clientRow(i).Sends && h.asks == noRight && !h.unmounted && !h.cutOff
 }
 
 func asking(r right) step {
@@ -30,47 +39,53 @@ func asking(r right) step {
 		do: func(w *world, i int) { w.ask(i, r) }}
 }
 
+// eviction stands for every other cause: a revoke's deadline, the reconnect window, an operator, a lost key.
+var eviction = step{name: "is evicted", possible: func(w *world, i int) bool { return w.rankRow(i).Hears },
+	do: func(w *world, i int) { w.rankOn(i, OnEviction) }}
+
 var hostSteps = []step{
 	{"gets a message", func(w *world, i int) bool {
 		return w.hosts[i].inbox[0] != noMessage && w.clientRow(i).Link && !w.held(i)
-	}, (*world).receive, true},
-	{"has its entries journaled", (*world).journalBehind, (*world).flush, true},
-	{"is fenced", func(w *world, i int) bool { return w.ranks.Moves(w.sessions[i].life, OnFence) }, (*world).fence, true},
-	{"learns of the failover", func(w *world, i int) bool { return w.hosts[i].deposed && w.clientRow(i).Link }, (*world).unlink, true},
-	{"restarts", func(w *world, i int) bool { return w.clientRow(i).Restarts }, (*world).restart, true},
+	}, (*world).receive, byHost},
+	{"has its entries journaled", (*world).journalBehind, (*world).flush, byCluster},
+	{"is fenced", func(w *world, i int) bool { return w.ranks.Moves(w.sessions[i].life, OnFence) }, (*world).fence, byCluster},
+	{"learns of the failover", func(w *world, i int) bool { return w.hosts[i].deposed && w.clientRow(i).Link }, (*world).unlink, byHost},
+	{"restarts", func(w *world, i int) bool { return w.clientRow(i).Restarts }, (*world).restart, byHost},
 	{"dials", func(w *world, i int) bool {
 		_, dials := w.clients.Next(w.hosts[i].state, OnLink)
 		return dials && !w.hosts[i].unmounted
-	}, (*world).link, true},
+	}, (*world).link, byHost},
 	{"renews", func(w *world, i int) bool {
 		h := &w.hosts[i]
 		return w.clientRow(i).Sends && !h.renewing && h.validUntil < validity && !h.unmounted
-	}, (*world).renew, true},
+	}, (*world).renew, byHost},
 	{"reclaims", func(w *world, i int) bool { return mayAsk(w, i) && w.hosts[i].claims != noRight },
-		func(w *world, i int) { w.ask(i, w.hosts[i].claims) }, true},
+		func(w *world, i int) { w.ask(i, w.hosts[i].claims) }, byHost},
 
-	{"loses its link", func(w *world, i int) bool { return w.clientRow(i).Link }, (*world).unlink, false},
-	// This stands for every other cause: a revoke's deadline, the reconnect window, an operator, a lost key.
-	{"is evicted", func(w *world, i int) bool { return w.rankRow(i).Hears },
-		func(w *world, i int) { w.rankOn(i, OnEviction) }, false},
-}
-
-// rareSteps are left out where both hosts fail, since they add many states that differ little.
-var rareSteps = []step{
+	{"loses its link", func(w *world, i int) bool { return w.clientRow(i).Link }, (*world).unlink, anyTime},
+	eviction,
 	{"is refused by an OSD", func(w *world, i int) bool { return w.sessions[i].blocklisted && !w.sessions[i].previous },
-		(*world).restart, false},
+		(*world).restart, anyTime},
 	{"is contradicted", func(w *world, i int) bool { return w.recovering && w.ranks.Moves(w.sessions[i].life, OnConflict) },
 		func(w *world, i int) {
 			w.rankOn(i, OnConflict)
 			w.rankOn(i, OnEviction)
-		}, false},
+		}, anyTime},
 	{"reaches 20 V", func(w *world, i int) bool {
 		return w.sessions[i].renewed == longAgo && w.ranks.Moves(w.sessions[i].life, OnAutoclose)
-	}, func(w *world, i int) { w.rankOn(i, OnAutoclose) }, false},
+	}, func(w *world, i int) { w.rankOn(i, OnAutoclose) }, anyTime},
 	{"unmounts", func(w *world, i int) bool {
 		h := &w.hosts[i]
 		return mayAsk(w, i) && h.holds == noRight && h.claims == noRight && !h.deposed
-	}, (*world).unmount, false},
+	}, (*world).unmount, anyTime},
+}
+
+var outageSteps = []step{
+	{name: "is cut off", possible: func(w *world, i int) bool { return !w.hosts[i].cutOff },
+		do: func(w *world, i int) { w.hosts[i].cutOff = true }},
+	{name: "is back", possible: func(w *world, i int) bool { return w.hosts[i].cutOff },
+		do: func(w *world, i int) { w.hosts[i].cutOff = false }},
+	eviction,
 }
 
 var commonSteps = []step{
@@ -81,17 +96,19 @@ var commonSteps = []step{
 		do: func(w *world, _ int) { w.activate() }},
 }
 
-// A model is one exploration.
+// A model is one exploration. Anything may happen to host 0, in any order.
 type model struct {
 	name    string
 	rights  []right
-	healthy bool // host 1 only asks, and all else happens to it at once
+	outages bool // host 1 is cut off and evicted at any time; otherwise it only asks
 	states  int
 }
 
 var models = []model{
-	{"caps; one host is healthy", []right{read, write}, true, 188424},
-	{"a delegated lock; one host is healthy", []right{lock}, true, 169366},
+	{"caps; the second host is healthy", []right{read, write}, false, 188424},
+	{"a delegated lock; the second host is healthy", []right{lock}, false, 169366},
+	{"caps; the second host has outages too", []right{read, write}, true, 10304602},
+	{"a delegated lock; the second host has outages too", []right{lock}, true, 0},
 }
 
 type choice struct {
@@ -108,11 +125,10 @@ func (m model) choices() (all []choice) {
 		for _, r := range m.rights {
 			steps = append(steps, asking(r))
 		}
-		if i == 0 || !m.healthy {
+		if i == 0 {
 			steps = append(steps, hostSteps...)
-		}
-		if i == 0 && m.healthy {
-			steps = append(steps, rareSteps...)
+		} else if m.outages {
+			steps = append(steps, outageSteps...)
 		}
 		for _, s := range steps {
 			s.name = fmt.Sprintf("host %d %s", i, s.name)
@@ -122,19 +138,18 @@ func (m model) choices() (all []choice) {
 	return all
 }
 
-// rest lets the rank and a healthy host do all that they can, and checks each moment on the way.
-func (m model) rest(w *world) {
+// rest lets the rank and host 1 do all that they can, and checks each moment on the way.
+func (w *world) rest() {
 	for {
 		w.settle()
 		for i := range w.hosts {
 			w.check(i)
 			w.normalize(i)
 		}
-		if !m.healthy || w.err != nil {
-			return
-		}
-		next := slices.IndexFunc(hostSteps, func(s step) bool { return s.progress && s.possible(w, 1) })
-		if next < 0 {
+		next := slices.IndexFunc(hostSteps, func(s step) bool {
+			return (s.kind == byCluster || s.kind == byHost && !w.hosts[1].cutOff) && s.possible(w, 1)
+		})
+		if next < 0 || w.err != nil {
 			return
 		}
 		hostSteps[next].do(w, 1)
@@ -149,7 +164,7 @@ func (m model) explore(r *rules, covered *coverage) (states int, err error) {
 	}
 	w, choices := &world{rules: r, covered: covered}, m.choices()
 	w.start()
-	m.rest(w)
+	w.rest()
 	queue, origins, seen := []state{w.state}, []origin{{}}, map[state]struct{}{w.state: {}}
 	for at := 0; at < len(queue); at++ {
 		for n, c := range choices {
@@ -157,7 +172,7 @@ func (m model) explore(r *rules, covered *coverage) (states int, err error) {
 				continue
 			}
 			c.do(w, c.host)
-			m.rest(w)
+			w.rest()
 			if w.err != nil {
 				way := []string{c.name}
 				for o := at; o != 0; o = int(origins[o].parent) {
@@ -166,11 +181,7 @@ func (m model) explore(r *rules, covered *coverage) (states int, err error) {
 				slices.Reverse(way)
 				return len(queue), fmt.Errorf("%w, after:\n%s", w.err, strings.Join(way, "\n"))
 			}
-			_, known := seen[w.state]
-			if !known && !m.healthy {
-				_, known = seen[w.mirrored()]
-			}
-			if !known {
+			if _, known := seen[w.state]; !known {
 				seen[w.state] = struct{}{}
 				queue = append(queue, w.state)
 				origins = append(origins, origin{int32(at), uint8(n)})
@@ -185,17 +196,18 @@ func realRules() *rules { return &rules{ranks: Ranks, clients: Clients, times: m
 func TestExploreSessions(t *testing.T) {
 	covered := &coverage{}
 	for _, m := range models {
-		if !m.healthy && os.Getenv("CAPSTAN_EXPLORE") == "" {
+		if m.outages && os.Getenv("CAPSTAN_EXPLORE") == "" {
 			continue
 		}
-		states, err := m.explore(realRules(), covered)
-		if err != nil {
-			t.Fatalf("%s: %v", m.name, err)
-		}
-		t.Logf("%s: %d states", m.name, states)
-		if states != m.states {
-			t.Errorf("%s: the manual says %d states: correct the model's row, and run make docs", m.name, m.states)
-		}
+		t.Run(m.name, func(t *testing.T) {
+			states, err := m.explore(realRules(), covered)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if states != m.states {
+				t.Errorf("%d states, and the manual says %d: correct the model's row, and run make docs", states, m.states)
+			}
+		})
 	}
 	if unmade := covered.unmade(); !slices.Equal(unmade, unexplored) {
 		t.Errorf("the exploration lacks the moves %q, want %q", unmade, unexplored)

@@ -62,6 +62,7 @@ type host struct {
 	inbox               [5]message
 	deposed             bool // its link is to the rank's previous holder
 	unmounted           bool
+	cutOff              bool // it does nothing
 
 	// These only serve the checks.
 	outdated   bool // the other host has got the right to change what this one caches
@@ -99,13 +100,6 @@ type state struct {
 	failedOver  bool
 	recovering  bool
 	formerLease int8 // the last tick in which the previous holder may answer; -1: that is over
-}
-
-// mirrored exchanges the two hosts.
-func (s state) mirrored() state {
-	slices.Reverse(s.hosts[:])
-	slices.Reverse(s.sessions[:])
-	return s
 }
 
 // rules are the tables, and the rules of the rank that are not in them.
