@@ -108,7 +108,7 @@ var models = []model{
 	{"caps; the second host is healthy", []right{read, write}, false, 188424},
 	{"a delegated lock; the second host is healthy", []right{lock}, false, 169366},
 	{"caps; the second host has outages too", []right{read, write}, true, 10304602},
-	{"a delegated lock; the second host has outages too", []right{lock}, true, 0},
+	{"a delegated lock; the second host has outages too", []right{lock}, true, 4957684},
 }
 
 type choice struct {

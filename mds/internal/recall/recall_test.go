@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -28,7 +29,7 @@ func newRecaller(excess int, sent *[]uint64, capsPerSession ...int) *Recaller {
 	out := output.NewClients(&mdlog.Log{}, 0, func(s *sessions.Session, _ output.Message) { *sent = append(*sent, s.ID()) })
 	table := sessions.NewTable(out, sessions.Deps{Env: e})
 	for i, n := range capsPerSession {
-		s := table.Add(wire.Instance{Nonce: uint64(i + 1)}, "", sessions.Open)
+		s := table.Add(wire.Instance{Nonce: uint64(i + 1)}, "", sessiontable.Open)
 		for range n {
 			s.Caps.Add(&caps.Record{})
 		}
