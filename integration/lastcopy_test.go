@@ -102,3 +102,21 @@ func TestAnOlderDiskImageIsBroughtUpToDate(t *testing.T) {
 		return strings.Contains(out, "osd.1 (") && strings.Count(out, "OSD_FORGOT_WRITES") == 1
 	})
 }
+
+func TestAnOSDWithTheLastGoodCopyIsNotRemoved(t *testing.T) {
+	c, _ := withBadBlocks(t)
+	c.Kill("osd.2")
+	c.Must("osd", "add", "--dir", c.Dir)
+	c.Must("osd", "out", "2")
+	testkit.Await(t, "osd rm names the damage", func() error {
+		out, err := c.Run("osd", "rm", "2")
+		if err == nil {
+			t.Fatalf("it was removed: %s", out)
+		}
+		if !strings.Contains(out, "without a good copy") {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+	c.Must("osd", "rm", "2", "--force")
+}

@@ -65,7 +65,6 @@ var osdWords = []word{
 	{use: "down ID", short: "Mark an OSD down; a live one rejoins", ask: []string{"osd", "down"}, args: 1, done: "osd.%s is marked down; if it lives it comes back by itself"},
 	{use: "out ID", short: "Move an OSD's data elsewhere until it restarts", ask: []string{"osd", "out"}, args: 1, done: "osd.%s is out: its data moves to the others, `capstan status` shows how far"},
 	{use: "in ID", short: "Undo out or drain", ask: []string{"osd", "in"}, args: 1, done: "osd.%s is in: its share of the data moves there, `capstan status` shows how far"},
-	{use: "rm ID", short: "Remove a stopped, drained OSD", ask: []string{"osd", "rm"}, args: 1, done: "osd.%[1]s is forgotten; delete its directory or wipe its device, or it joins again with `capstan osd --id %[1]s`"},
 	{use: "reweight ID SHARE", short: "Scale an OSD's share of data (0 to 1)", ask: []string{"osd", "reweight"}, args: 2, done: "osd.%s has its new share: data moves accordingly, `capstan status` shows how far"},
 }
 

@@ -24,8 +24,22 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("store", func(json.RawMessage) (any, error) { return d.StoreState(), nil })
 	reg.Register("network", func(json.RawMessage) (any, error) { return d.NetworkState(), nil })
 	reg.Register("read-back", func(json.RawMessage) (any, error) { return d.readBack(), nil })
+	reg.Register("read-new-copies", func(json.RawMessage) (any, error) { return d.readNewCopies() })
 	reg.Register("saved-maps", func(json.RawMessage) (any, error) { return d.savedMaps() })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.slowThreshold()), nil })
+}
+
+// readNewCopies answers with an adminc.NewCopies.
+func (d *Daemon) readNewCopies() (map[string]int, error) {
+	var counts map[string]int
+	d.enter(func(int64) {
+		unread, damaged := d.core.ReadNewCopies()
+		counts = map[string]int{"unread": unread, "damaged": damaged}
+	})
+	if counts == nil {
+		return nil, fmt.Errorf("osd.%d is stopping", d.cfg.ID)
+	}
+	return counts, nil
 }
 
 // readBack has the PGs that this OSD has left read back now, and says what its copies are still needed
