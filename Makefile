@@ -158,12 +158,15 @@ kernel-test-short: test-binaries # the part of it that the soak runs
 
 # A mount namespace that another program makes meanwhile would otherwise keep the test's disks mounted.
 FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} unshare --mount bin/faults.test -test.v -test.timeout 0 -test.parallel $(or $(JOBS),3) -test.run
-.PHONY: faults fault-bugs fault-times fault-load faults-binaries
+.PHONY: faults fault-damage fault-bugs fault-times fault-load faults-binaries
 faults-binaries: build
 	$(GO) test -vet=off -c -o bin/faults.test ./integration/faults
 
 faults: faults-binaries # kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters FAULTS=regexp LASTS=seconds RUN=seed
 	$(FAULTS_RUN) '^TestFaults$$/($(RUN))'
+
+fault-damage: faults-binaries # each stored structure of a server with each fault of a disk, during a power cut; RUN=plain|encrypted FAULTS=regexp SEED=n
+	$(FAULTS_RUN) '^TestDamage$$/($(RUN))'
 
 fault-bugs: export CAPSTAN_BIN = $(CURDIR)/bin/seededbugs/capstan
 fault-bugs: faults-binaries # the snapshot checks of make faults must catch a seeded bug for each rule; RUN=SN4
