@@ -232,6 +232,9 @@ func (u *unreadable) accept(s layers.Store) (changes []layers.Change, _ error) {
 		for _, e := range u.ranges[name].Within(0, st.Size) {
 			c.Muts = append(c.Muts, wire.ObjOp{Kind: wire.ObjZero, Off: e.Off, Len: e.Len})
 		}
+		if len(c.Muts) > 0 {
+			c.Muts = append(c.Muts, u.objects.ForgetOrigin(name)...)
+		}
 		// An unfound object needs some change even if its bad blocks have been overwritten since.
 		if len(u.objects.Lost(name)) > 0 || slices.Contains(u.unfound, name) {
 			c.Muts = append(c.Muts, lostdata.Ranges(nil).Step())

@@ -204,6 +204,7 @@ func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
 	default:
 		return p.withLayers(q, object.InStep, func(w *layerWork, s layers.Store) {
 			w.changes, w.muts, w.err = layers.Preserve(s, m.Object, head, m.Keep, muts)
+			p.objects.NoteOrigin(m.Object, head, m.Keep, w.changes)
 			w.unread = p.objects.NoteSources(m.Object, w.changes)
 		}), true
 	}

@@ -458,6 +458,15 @@ type ObjFetched struct {
 	Object   ObjCopy
 	// For is the Name of the request. It is empty from an OSD that does not know Source.
 	For string `wire:"optional,6"`
+	// Earlier has the pieces as the object's newest layers have kept them.
+	Earlier []EarlierPieces `wire:"optional,6"`
+}
+
+// EarlierPieces are pieces of an earlier version of an object. Their data is not in the segment.
+type EarlierPieces struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Object   ObjCopy
+	Data     []byte
 }
 
 // ObjMend (primary to member) replaces an object by a good copy, as of version At of the log, or with

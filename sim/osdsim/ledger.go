@@ -230,9 +230,6 @@ func (l *ledger) check(n *node) {
 		}
 		switch {
 		case !p.expected() || slices.ContainsFunc(l.w.nodes, p.heldBy):
-		case len(p.copiedBy) > 0 && !l.isCopied(p):
-			// replication.md: "A write that replaces the last good copy, and is then cut, loses it."
-			p.lost = true
 		default:
 			l.w.fail("ledger: osd.%d has destroyed the last copy of %v", n.id, p)
 		}

@@ -1,6 +1,7 @@
 package layers
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 
@@ -135,6 +136,11 @@ func (f *filler) setKey(key string, value []byte) {
 
 // OldValue is how a layer stores the value that a key had in the head.
 func OldValue(value []byte) []byte { return present(value) }
+
+// ParseOldValue returns the value that a key had in the head, and false if it was absent.
+func ParseOldValue(stored []byte) (value []byte, present bool) {
+	return bytes.CutPrefix(stored, []byte{1})
+}
 
 func present(value []byte) []byte { return append([]byte{1}, value...) }
 

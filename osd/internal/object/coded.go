@@ -223,7 +223,7 @@ func (v *View) Xattrs(pg wire.PGID, name string) []wire.KV {
 
 func withoutReserved(all []wire.KV) []wire.KV {
 	reserved := func(kv wire.KV) bool {
-		return blockmap.Reserved(kv.Key) || kv.Key == HistoryXattr || kv.Key == SourcesXattr
+		return blockmap.Reserved(kv.Key) || kv.Key == HistoryXattr || kv.Key == SourcesXattr || kv.Key == OriginXattr
 	}
 	if slices.ContainsFunc(all, reserved) {
 		return slices.DeleteFunc(slices.Clone(all), reserved)

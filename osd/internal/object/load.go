@@ -25,7 +25,8 @@ type Loaded struct {
 	CRC  uint32 // crc32c of Data
 	Err  error  // ErrLarge, ErrChanging, or the omap cannot be listed
 
-	Patch bool // it has only the wanted pieces
+	Patch   bool                 // it has only the wanted pieces
+	Earlier []wire.EarlierPieces // the same pieces in its layers
 }
 
 // Sound reports whether everything was readable.
@@ -114,6 +115,7 @@ func (c *Collection) Read(w Want) (l Loaded) {
 	switch {
 	case !w.Pieces.None():
 		l.ObjCopy = c.pieces(w.Name, w.Pieces)
+		l.Earlier = c.earlier(w.Name, w.Pieces)
 	case w.Part:
 		l.ObjCopy, l.More, l.Err = c.copyUpTo(w.Name, w.After, uint64(c.env.OmapPart))
 	default:

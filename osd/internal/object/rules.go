@@ -13,6 +13,8 @@ type rules struct {
 	prove func(damaged, other history) proof
 	// sourcesFor lists where a layer can find pieces that it takes unread (R11).
 	sourcesFor func(c *Collection, from string, taken wire.Pieces) []source
+	// asOrigin reads a layer's pieces as those of an earlier version of its head (R11).
+	asOrigin func(c *Collection, layer string, want wire.Pieces) wire.ObjCopy
 	// wholeForChangedKey answers a request for a key that rot has changed.
 	wholeForChangedKey func(c *Collection, w Want) (Loaded, bool)
 	// outdated reports whether an object has been written since a copy of it was read.
@@ -32,6 +34,7 @@ func newRules() *rules {
 		noteBadKey:         func(cp *wire.ObjCopy, key string) { cp.BadKeys = append(cp.BadKeys, key) },
 		prove:              prove,
 		sourcesFor:         (*Collection).sourcesFor,
+		asOrigin:           (*Collection).asOrigin,
 		wholeForChangedKey: (*Collection).wholeForChangedKey,
 		blockRest:          (*View).bytes,
 	}

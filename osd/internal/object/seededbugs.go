@@ -24,6 +24,7 @@ func (c *Collection) SeedBugs(faults env.Fault) {
 	}
 	if faults.Has(env.NoSources) {
 		c.rules.sourcesFor = func(*Collection, string, wire.Pieces) []source { return nil }
+		c.rules.asOrigin = func(*Collection, string, wire.Pieces) wire.ObjCopy { return wire.ObjCopy{} }
 	}
 	if faults.Has(env.KeysTrusted) {
 		c.rules.wholeForChangedKey = func(*Collection, Want) (Loaded, bool) { return Loaded{}, false }

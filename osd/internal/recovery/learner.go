@@ -192,11 +192,17 @@ func (l *Learner) startByLog(common wire.Version) {
 
 // startByCopy discards the log. The objects stay, since most are probably current.
 func (l *Learner) startByCopy(m *wire.LearnStart) {
+	missing := map[string]wire.Version{}
+	for _, e := range l.Log.After(l.Log.Committed()) { // these may be cut; see awaitsHead
+		if id, head := wire.ParseLayer(e.Object); id != 0 {
+			missing[head] = m.From
+		}
+	}
 	t, err := l.Log.Restart(m.From, m.Dedup)
 	if err != nil {
 		return // a malformed message counts as lost
 	}
-	l.missing = map[string]wire.Version{}
+	l.missing = missing
 	l.start(t)
 }
 
@@ -357,7 +363,11 @@ func (l *Learner) OnRange(m *wire.CopyRange) {
 	}
 	t := &pglog.Txn{}
 	for _, o := range own {
-		if _, surplus := versions[o.Name]; surplus && !newer[o.Name] {
+		switch _, surplus := versions[o.Name]; {
+		case !surplus || newer[o.Name]:
+		case l.awaitsHead(o.Name):
+			l.missing[o.Name] = m.At
+		default:
 			delete(l.missing, o.Name)
 			t.Objs = append(t.Objs, object.Change{Name: o.Name, Remove: true})
 		}

@@ -73,6 +73,14 @@ func (l *Learner) coming(name string) bool {
 	return slices.ContainsFunc(l.suppliers, awaits) || l.copyWaits(name) || l.partial != nil && l.partial.name == name
 }
 
+// awaitsHead reports whether an object is a layer whose head is missing. A cut write may have moved the last
+// good copy of a piece into that layer, and the primary finds the damage only when it reads the head.
+func (l *Learner) awaitsHead(name string) bool {
+	id, head := wire.ParseLayer(name)
+	_, missing := l.missing[head]
+	return id != 0 && missing
+}
+
 // unordered is the number of missing objects of which no copy is coming, or a little less.
 func (l *Learner) unordered() int {
 	n := len(l.missing) - len(l.held)
@@ -93,7 +101,9 @@ func (l *Learner) order() {
 		if n == 0 {
 			return // a later tick tries again
 		}
-		names := l.hottest(n, func(name string) bool { return !l.coming(name) && (s.primary || !l.primaryOnly[name]) })
+		names := l.hottest(n, func(name string) bool {
+			return !l.coming(name) && !l.awaitsHead(name) && (s.primary || !l.primaryOnly[name])
+		})
 		if len(names) == 0 {
 			continue
 		}

@@ -36,6 +36,7 @@ type Objects interface {
 	LoadOne(class sched.Class, w object.Want, then func(*object.Loaded))
 	FindDamage(name string, then func(wire.Pieces))
 	Patch(c *wire.ObjCopy) (object.Change, bool)
+	Proven(pieces *wire.ObjCopy) *wire.ObjCopy
 	Sources(layer string) []object.Want
 	FromSource(layer string, pieces *wire.ObjCopy) *wire.ObjCopy
 }
@@ -312,7 +313,8 @@ func (r *Repairer) Tick() {
 func (r *Repairer) OnFetch(from wire.OSDID, m *wire.ObjFetch) {
 	name := cmp.Or(m.Source, m.Name)
 	r.Objects.LoadOne(sched.Urgent, object.Want{Name: name, Pieces: m.Lacks}, func(c *object.Loaded) {
-		reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval, Patch: c.Patch, Object: c.ObjCopy, For: m.Name}
+		reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval, Patch: c.Patch, Object: c.ObjCopy, For: m.Name,
+			Earlier: c.Earlier}
 		if reply.Bad = !c.Sound() || reply.Patch && !object.HasPieces(&c.ObjCopy); reply.Bad {
 			reply.Object = wire.ObjCopy{Name: name}
 		}
@@ -327,10 +329,11 @@ func (r *Repairer) OnFetched(from wire.OSDID, m *wire.ObjFetched, data []byte) {
 		return
 	}
 	c.Data = data
+	earlier := earlierCopies(m)
 	if m.For == "" {
 		r.onOlderOSD(from, c.Name)
 	} else if m.For != c.Name {
-		r.onSource(from, m.For, c)
+		r.onSource(from, m.For, c, earlier)
 		return
 	}
 	a := r.repairs[c.Name]
@@ -344,9 +347,9 @@ func (r *Repairer) OnFetched(from wire.OSDID, m *wire.ObjFetched, data []byte) {
 	case !ok || r.Busy(c.Name) && !a.uncommitted:
 		delete(r.repairs, c.Name) // removed or being written; waiting operations start over
 	case m.Patch:
-		r.patchOwn(c, a)
+		r.patchOwn(c, earlier, a)
 	case !r.copyFits(m.Bad, c, st):
-		r.patchOwn(object.PiecesOf(c, a.lacks), a)
+		r.patchOwn(object.PiecesOf(c, a.lacks), nil, a)
 	case !r.TakeSpace(object.CopyGrowth(c)):
 		r.GiveUp(c.Name)
 	default:
@@ -356,10 +359,25 @@ func (r *Repairer) OnFetched(from wire.OSDID, m *wire.ObjFetched, data []byte) {
 	r.Retry()
 }
 
+// earlierCopies returns the well-formed ones of an answer's pieces of earlier versions.
+func earlierCopies(m *wire.ObjFetched) (copies []*wire.ObjCopy) {
+	for _, e := range m.Earlier {
+		if e.Object.Name == m.Object.Name && uint64(len(e.Data)) == e.Object.DataLen() {
+			e.Object.Data = e.Data
+			copies = append(copies, &e.Object)
+		}
+	}
+	return copies
+}
+
 // patchOwn installs those pieces that fit the primary's object, and continues the attempt.
-func (r *Repairer) patchOwn(pieces *wire.ObjCopy, a *attempt) {
+func (r *Repairer) patchOwn(pieces *wire.ObjCopy, earlier []*wire.ObjCopy, a *attempt) {
 	name := pieces.Name
-	if r.patch(pieces) {
+	patched := r.patch(pieces)
+	for _, c := range earlier {
+		patched = r.patch(r.Objects.Proven(c)) || patched
+	}
+	if patched {
 		r.scan(name, a, func(lacks wire.Pieces) { r.patched(name, a, lacks) })
 	} else {
 		r.askNext(name, a)

@@ -58,18 +58,25 @@ func (r *Repairer) Needed() []string {
 	return slices.Compact(names)
 }
 
-// onSource repairs a layer with pieces of a source.
-func (r *Repairer) onSource(from wire.OSDID, layer string, pieces *wire.ObjCopy) {
-	if cp := r.Objects.FromSource(layer, pieces); r.patch(cp) {
-		r.Objects.FindDamage(layer, func(lacks wire.Pieces) {
-			if st, _ := r.Objects.Stat(layer); lacks.None() && st.Version == cp.Version {
-				r.succeed(layer)
-				r.Retry()
-			}
-		})
+// onSource repairs a layer with pieces of a source, and of its earlier versions.
+func (r *Repairer) onSource(from wire.OSDID, layer string, pieces *wire.ObjCopy, earlier []*wire.ObjCopy) {
+	for _, source := range append(earlier, pieces) {
+		r.patchLayer(r.Objects.FromSource(layer, source))
 	}
 	answered := r.answered // a new interval has another map
 	r.Log.WhenStored(func() { answered[question{from, layer, pieces.Name}] = true })
+}
+
+func (r *Repairer) patchLayer(cp *wire.ObjCopy) {
+	if !r.patch(cp) {
+		return
+	}
+	r.Objects.FindDamage(cp.Name, func(lacks wire.Pieces) {
+		if st, _ := r.Objects.Stat(cp.Name); lacks.None() && st.Version == cp.Version {
+			r.succeed(cp.Name)
+			r.Retry()
+		}
+	})
 }
 
 // onOlderOSD notes that an OSD, which has answered about a layer, cannot send sources.
