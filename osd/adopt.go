@@ -19,6 +19,7 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	if p.learner.Complete() {
 		p.standing.Agreed()
 	}
+	p.standing.NoteDepartures(cfg)
 	s.Adopt(cfg)
 	p.standing.NewInterval()
 	p.disk.Cancel()

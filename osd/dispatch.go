@@ -86,6 +86,9 @@ func (p *pg) fromPrimary(ev *Event) {
 	case *wire.ReconFix:
 		p.reconciler.OnFix(m, ev.Data)
 	case *wire.LearnStart:
+		if m.Forgot && p.set.Role == acting.Learner && !p.learner.Started() {
+			p.standing.Forgot()
+		}
 		p.learner.OnStart(m)
 	case *wire.CopyRange:
 		p.learner.OnRange(m)

@@ -87,14 +87,16 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.deleter = deletion.New(deletion.Deps{Disk: p.disk, Objects: objects, Submit: log.Submit,
 		Allowed: p.mayDelete, Keeps: p.release.Keeps, Emptied: p.emptied})
 	p.coder = p.newCoder()
+	p.repairs.Shards = p.coder
 
 	p.lostCount = lostcount.New(objects, p.disk)
 	p.members = membership.New(e, set, log, p.leases, o.progress)
 	p.sender = replication.NewPrimary(e, set, log)
 	p.peering = reconcile.NewPrimary(e, set, log, p.standing, objects, p.repairs.Unfound)
 	p.source = recovery.NewSource(e, recovery.SourceDeps{Set: set, Log: log, Objects: objects, Disk: p.disk,
-		Repair:    p.repairs.Repair,
-		Restarted: p.sender.Restarted})
+		Repair:       p.repairs.Repair,
+		HasForgotten: p.standing.HasForgotten,
+		Restarted:    p.sender.Restarted})
 
 	ack := func() { p.receiver.Ack() }
 	p.learner = recovery.NewLearner(e, recovery.LearnerDeps{Set: set, Log: log, Objects: objects,

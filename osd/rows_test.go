@@ -58,6 +58,32 @@ func TestShardsWithBadBlocksInDifferentRowsRepairEachOther(t *testing.T) {
 	}
 }
 
+func TestALostRowIsKnownToANewPrimaryAfterARestart(t *testing.T) {
+	forEachCoding(t, func(t *testing.T, w *trio, _ []byte, spoil func(int, uint64)) {
+		for shard := range w.blockMap("o").Shards {
+			spoil(shard, 0)
+		}
+		if _, errno := w.readRange("o", 0, mib); errno != object.EIO {
+			t.Fatalf("errno %d", errno)
+		}
+		w.run(30)
+		next := w.osds[0].env.Map.Clone()
+		next.Epoch++
+		cfg := next.PGs[testPG]
+		cfg.Interval++
+		cfg.Primary = 1
+		next.PGs[testPG] = cfg
+		for i := range w.osds {
+			w.startFrom(i, w.stores[i].Image())
+			w.osds[i].Step(&Event{Kind: EvMap, Now: w.now, Map: next})
+		}
+		w.run(100)
+		if s := w.osds[1].Query(w.now)[0].Coding; s.Lost != 1 {
+			t.Errorf("the new primary reports %+v", s)
+		}
+	})
+}
+
 func TestOnlyARowWithTooFewBlocksIsLost(t *testing.T) {
 	forEachCoding(t, func(t *testing.T, w *trio, data []byte, spoil func(int, uint64)) {
 		m := w.blockMap("o")

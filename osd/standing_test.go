@@ -93,6 +93,21 @@ func TestTheOlderCopyLeaves(t *testing.T) {
 	}
 }
 
+func TestAnOlderDiskIsReportedAlthoughItStartsAfterItsDrop(t *testing.T) {
+	for want, forgetful := range [][]int{nil, {2}} {
+		w := afterPowerCut(t, 2, forgetful...)
+		w.frozen[2] = true
+		w.configure(2, []wire.OSDID{0, 1, 2})
+		w.configure(3, []wire.OSDID{0, 1})
+		w.put("o", "newest")
+		w.frozen[2] = false
+		w.configure(4, []wire.OSDID{0, 1}, 2)
+		if got := w.osds[2].Stats().Forgotten; got != uint64(want) || w.at(2, "o") != "newest" {
+			t.Errorf("%d PGs are reported as forgotten, want %d; it has %q", got, want, w.at(2, "o"))
+		}
+	}
+}
+
 // A write in flight at a power cut must not shrink the in-sync set to the one OSD that has it.
 func TestAnEntryThatTwoMembersLackIsCut(t *testing.T) {
 	w := afterPowerCut(t, 1, 0, 1)

@@ -337,6 +337,8 @@ type LearnStart struct {
 	ByLog    bool // answer to Sound: cut the log to From
 	From     Version
 	Dedup    []DedupClient
+	// Forgot says that the learner's log lacks entries which it has acknowledged as a member.
+	Forgot bool `wire:"optional,6"`
 }
 
 // DedupClient is one instance's part of the table of results.

@@ -172,17 +172,20 @@ func (c *campaign) try(trials []trial) {
 	}
 }
 
-// tryOlderImage demands no warning. An OSD that starts after the others have dropped it is just behind.
+// tryOlderImage demands a warning of the OSDs. The monitor is just behind.
 func (c *campaign) tryOlderImage() {
 	r := c.begin()
 	c.t.Logf("round %d on %s: %s", c.rounds, r.victim.Name, olderImage)
-	c.end(c.injector().PowerOffAndDamage(func() func() {
+	warnings := c.end(c.injector().PowerOffAndDamage(func() func() {
 		return func() {
 			for _, d := range r.victim.WeakDisks() {
 				d.Rewind(d.Written())
 			}
 		}
 	}, c.Servers...))
+	for _, osd := range r.victim.OSDs() {
+		c.wantNamed(warnings, string(olderImage), osd, `acknowledged`)
+	}
 }
 
 func (c *campaign) wantNamed(warnings []health.Warning, what string, place site.OSD, cause string) {

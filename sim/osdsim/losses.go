@@ -16,7 +16,7 @@ type losses struct {
 	// taken are the pieces, by their heads, of which a fault has left no member a good copy.
 	taken map[piece]bool
 	// uncommitted are the writes that were logged while a member had damage, and did not commit. Such
-	// a write may have replaced the last good copy.
+	// a write may itself have destroyed the last good copy (replication.md, "Bad blocks").
 	uncommitted map[objectVersion]bool
 	// unfound says whether a primary's last search for an object has lacked a piece on all members.
 	unfound map[nodeObject]bool

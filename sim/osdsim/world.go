@@ -417,9 +417,12 @@ func (n *node) newMap(m *clustermap.OSDMap) {
 	if n.m == nil || n.m.Epoch < m.Epoch {
 		n.m = m
 	}
-	before := n.core.Stats().Splits
+	before := n.core.Stats()
+	if before.Forgotten > 0 && !n.forgot && n.w.opt.Faults == 0 && n.w.opt.MonFaults == 0 {
+		n.w.fail("osd.%d reports forgotten writes, and its disk has lost none", n.id)
+	}
 	n.step(&osd.Event{Kind: osd.EvMap, Map: m})
-	if n.core != nil && n.core.Stats().Splits > before && !n.w.healed && n.w.dice(n.w.killAtSplit) {
+	if n.core != nil && n.core.Stats().Splits > before.Splits && !n.w.healed && n.w.dice(n.w.killAtSplit) {
 		n.w.crashFor(n, n.w.away())
 	}
 }

@@ -71,7 +71,8 @@ type knowledge struct {
 	damage  []*damage
 	scrub   Scrubbed
 
-	lost []string // see seekLost
+	lost     []string // see seekLost
+	rechecks []*recheck
 
 	census, moves, checks, conversions, search walk
 }
@@ -137,6 +138,9 @@ func (c *Coder) refresh() bool {
 		c.moves.pause, c.conversions.pause, c.search.pause = backoff{}, backoff{}, backoff{}
 		for _, d := range c.damage {
 			d.pause = backoff{}
+		}
+		for _, r := range c.rechecks {
+			r.pause = backoff{}
 		}
 	}
 	return true

@@ -135,7 +135,8 @@ func (c *Coder) Scrubbed() Scrubbed {
 // check compares the CRCs of an object's shards with its map. No data crosses the network.
 func (c *Coder) check(t *task, m *blockmap.Map) {
 	x, use := c.newExchange(), wire.ShardForStat
-	if c.scrub.Deep {
+	scrubbing := t.walk != nil // otherwise it is a recheck
+	if c.scrub.Deep || !scrubbing {
 		use = wire.ShardForVerify
 	}
 	for _, s := range m.Shards {
@@ -146,18 +147,23 @@ func (c *Coder) check(t *task, m *blockmap.Map) {
 			return
 		}
 		x.close()
+		allAnswered := true
 		for i, k := range x.calls {
 			switch s := m.Shards[i]; {
 			case k.reply == nil || !c.env.Map.IsUp(s.Holder):
+				allAnswered = false
 			case k.reply.Status != wire.ShardOK || k.reply.CRC != s.CRC:
-				if c.noteDamage(t.name, s.ID, badRanges(k.reply), true) {
+				if c.noteDamage(t.name, s.ID, badRanges(k.reply), true) && scrubbing {
 					c.scrub.Bad++
 				}
 			case use == wire.ShardForVerify:
 				c.updateDamage(t.name, c.stateOf(t.name).blocks, s.ID)
 			}
 		}
-		if c.Lost(t.name) {
+		if allAnswered && use == wire.ShardForVerify {
+			c.endRecheck(t.name)
+		}
+		if c.Lost(t.name) && scrubbing {
 			c.scrub.Lost++
 		}
 		c.finish(t)

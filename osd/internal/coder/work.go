@@ -68,12 +68,17 @@ func (c *Coder) source() func() *task {
 	if c.task != nil || c.env.Now < c.pause.until || c.Set.BelowMinSize() {
 		return nil
 	}
-	d := c.dueDamage()
+	d, r := c.dueDamage(), c.dueRecheck()
 	switch {
 	case d != nil:
 		return func() *task {
 			d.pause.fail(c.env.Now, maxRepairPauseNs)
 			return &task{name: d.name, action: move}
+		}
+	case r != nil:
+		return func() *task {
+			r.pause.fail(c.env.Now, maxRepairPauseNs)
+			return &task{name: r.name, action: check}
 		}
 	case len(c.moves.todo) > 0:
 		return from(&c.moves, move)
@@ -120,6 +125,9 @@ func (c *Coder) beginTask() {
 			c.move(t, s.blocks)
 		case t.action == check && s.blocks != nil:
 			c.check(t, s.blocks)
+		case t.action == check:
+			c.endRecheck(t.name)
+			c.finish(t)
 		case t.action != encode || s.conversion == none || c.resting.has(t.name):
 			c.finish(t)
 		case c.obstacle(s.conversion) != "":

@@ -25,6 +25,8 @@ type Standing struct {
 	current   bool         // the log has every acknowledged write
 	forgotten bool         // it certainly has not
 	newerOn   []wire.OSDID // see NewerOn
+
+	departures []departure
 }
 
 // NewStanding returns the standing of a copy that has not been compared yet.

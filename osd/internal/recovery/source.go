@@ -3,6 +3,7 @@ package recovery
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -26,6 +27,8 @@ type SourceDeps struct {
 	Disk    *sched.Lane
 	// Repair starts to repair a damaged object, and reports whether that may still succeed.
 	Repair func(name string) bool
+	// HasForgotten reports whether a learner's disk has lost writes that it acknowledged as a member.
+	HasForgotten func(clustermap.Member, *wire.LearnReq) bool
 	// Restarted is called before a learner's position in the log is reset.
 	Restarted func(q *acting.Peer)
 }
@@ -102,7 +105,7 @@ func (s *Source) OnLearnReq(from wire.Instance, m *wire.LearnReq) bool {
 	if q.Instance == from && m.Nonce <= t.nonce {
 		return false // the learner has sent a newer request
 	}
-	r := &wire.LearnStart{PG: s.Set.PG, Interval: s.Set.Interval, Nonce: m.Nonce}
+	r := &wire.LearnStart{PG: s.Set.PG, Interval: s.Set.Interval, Nonce: m.Nonce, Forgot: s.HasForgotten(q.Member, m)}
 	switch common, _, overlap := s.Log.Common(m.Committed, m.Versions); {
 	case m.Complete && s.Log.Has(m.Last) && !m.Last.Less(s.Log.Committed()):
 		r.Resume, r.From = true, m.Last

@@ -18,8 +18,8 @@ const (
 	MaxListed = 256
 )
 
-// damageList carries the names of unfound objects over restarts and to new primaries. Every member
-// stores it. It is only a hint: a new primary reads each object again.
+// damageList carries the names of unfound objects, and of those with unrepaired shards, over restarts and
+// to new primaries. Every member stores it. It is only a hint: a new primary reads each object again.
 type damageList struct {
 	stored    []string // sorted
 	unchecked []string // objects that this primary has yet to read in this interval
@@ -108,13 +108,22 @@ func (r *Repairer) Suspects() []string {
 // shareList brings the list up to date on all members.
 func (r *Repairer) shareList() {
 	l := &r.list
+	unrepaired := r.Shards.Unrepaired()
 	staysFull := l.shared && min(len(l.stored), len(r.unfound)) == MaxListed
-	if staysFull || len(l.stored)+len(r.unfound) == 0 {
+	if staysFull || len(l.stored)+len(r.unfound)+len(unrepaired) == 0 {
 		return
 	}
 	names := slices.DeleteFunc(r.Suspects(), func(name string) bool {
 		return !r.Unfound(name) && !slices.Contains(l.stored, name)
 	})
+	names = append(names, unrepaired...)
+	for _, name := range l.stored {
+		if r.Shards.Suspects(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
 	r.storeList(names[:min(len(names), MaxListed)])
 	if l.shared {
 		return
@@ -138,7 +147,10 @@ func (r *Repairer) checkListed() {
 		l.unchecked = l.unchecked[1:]
 		if _, exists := r.Objects.Stat(name); !exists { // removed, or taken by a split
 			r.Replaced(name)
-		} else if !lacks.None() {
+			return
+		}
+		r.Shards.Recheck(name)
+		if !lacks.None() {
 			r.Repair(name)
 		}
 	})

@@ -41,11 +41,19 @@ type Objects interface {
 	FromSource(layer string, pieces *wire.ObjCopy) *wire.ObjCopy
 }
 
+// Shards knows the damage of the objects' shards, which the list of damaged objects carries too.
+type Shards interface {
+	Recheck(name string)
+	Suspects(name string) bool
+	Unrepaired() []string
+}
+
 // Deps is what a Repairer uses.
 type Deps struct {
 	Set       *acting.Set
 	Log       *pglog.Log
 	Objects   Objects
+	Shards    Shards
 	TakeSpace func(n uint64) bool
 	Busy      func(name string) bool // the object has uncommitted entries
 	Retry     func()                 // runs the operations that wait
