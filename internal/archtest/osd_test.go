@@ -48,5 +48,4 @@ func init() {
 	for _, pkg := range []string{"osd", "osd/internal/object"} {
 		allowed[pkg] = append(allowed[pkg], "internal/base/layers", "internal/base/lostdata")
 	}
-	allowed["osd/internal/repair"] = append(allowed["osd/internal/repair"], "internal/base/lostdata")
 }

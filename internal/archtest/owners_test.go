@@ -82,13 +82,12 @@ var clientShared = map[string]string{
 	"op.Op.Background":         "atime inode",
 
 	// A takeover fills in a client that has not begun to serve, or ends one.
-	"inode.Table.Root":      "takeover",
-	"op.Env.Leaving":        "takeover",
-	"op.Env.State":          "takeover",
-	"session.Session.State": "takeover",
-	"session.Set.Closing":   "takeover",
-	"session.Set.Life":      "takeover",
-	"session.Set.Resumer":   "takeover",
+	"inode.Table.Root":    "takeover",
+	"op.Env.Leaving":      "takeover",
+	"op.Env.State":        "takeover",
+	"session.Set.Closing": "takeover",
+	"session.Set.Life":    "takeover",
+	"session.Set.Resumer": "takeover",
 }
 
 func TestClientStateHasOneOwner(t *testing.T) {

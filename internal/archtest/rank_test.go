@@ -22,7 +22,7 @@ var rankLayers = []string{
 
 var rankLeaves = []string{"caps", "clustermap", "journal", "locker", "wire", "mds/balancer", "mds/filelock",
 	"internal/base/agenda", "internal/base/chain", "internal/base/watch", "internal/base/usage", "internal/base/xattr",
-	"internal/base/lostdata", "internal/base/auditlog",
+	"internal/base/lostdata", "internal/base/auditlog", "internal/base/sessiontable",
 	"internal/base/owners", "internal/base/userxattr", "internal/rankjournal"}
 
 func init() {

@@ -23,7 +23,7 @@ func (c *catalog) searches() []search {
 	}
 	return []search{
 		{"churn", target.jobs("churn")},
-		{"faults", target.jobs("faults", "fault-bugs")},
+		{"faults", target.jobs("faults", "fault-bugs", "fault-damage")},
 		{"seeds", without(c.seeded, c.flaky)},
 		{"flaky", c.flaky},
 		{"modes", inModes},

@@ -168,7 +168,8 @@ func (m model) explore(r *rules, covered *coverage) (states int, err error) {
 	queue, origins, seen := []state{w.state}, []origin{{}}, map[state]struct{}{w.state: {}}
 	for at := 0; at < len(queue); at++ {
 		for n, c := range choices {
-			if w.state = queue[at]; !c.possible(w, c.host) {
+			w.state = queue[at]
+			if !c.possible(w, c.host) {
 				continue
 			}
 			c.do(w, c.host)
