@@ -55,11 +55,57 @@ install_tool() { say "building $1"; GOBIN=$2 go install "$1"; }
 release_source() { cached "source-$commit" unpack_release; }
 unpack_release() { need_release; git archive "$commit" | tar -x -C "$1"; }
 
-# guest_kernel NAME MODULE... sets $kernel to a directory with Debian 12's vmlinuz and those modules,
-# numbered in load order. $deb may name another linux-image package.
+# The guests of .ci/vm, each with Debian's suite, the architecture and the package of its kernel.
+declare -A guests=([5.10]='bullseye amd64 linux-image-amd64'
+  [6.1]='bookworm amd64 linux-image-amd64'
+  [6.12]='bookworm amd64 linux-image-6.12-amd64'
+  [arm64]='bookworm arm64 linux-image-arm64')
+
+# select_guest NAME sets $guest, $suite, $arch and $image for the functions below.
+select_guest() {
+  guest=$1
+  [ -n "${guests[$guest]:-}" ] || { say "unknown guest $guest: use one of ${!guests[*]}"; exit 2; }
+  read -r suite arch image <<<"${guests[$guest]}"
+}
+
+# guest_apt DIR COMMAND... runs apt-get or apt-cache for the guest's suite, with all its state in DIR.
+guest_apt() {
+  local signed='[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg]'
+  mkdir -p "$1"/{lists,cache/archives}/partial
+  : >"$1/status"
+  printf 'deb %s http://deb.debian.org/%s main\n' "$signed" "debian $suite" "$signed" "debian-security $suite-security" >"$1/sources.list"
+  "$2" -o "Dir::State::Lists=$1/lists" -o "Dir::State::status=$1/status" -o "Dir::Cache=$1/cache" \
+    -o "Dir::Etc::SourceList=$1/sources.list" -o Dir::Etc::SourceParts=- -o "APT::Architecture=$arch" \
+    -o "APT::Architectures=$arch" -o Debug::NoLocking=1 -o "APT::Sandbox::User=$(id -un)" "${@:3}"
+}
+
+# guest_root PACKAGE... sets $guest_tree to a directory with the guest's packages and all that they need.
+guest_root() {
+  guest_tree=$cache/root-$guest-$(cksum <<<"$*" | cut -d' ' -f1)
+  cached "${guest_tree##*/}" unpack_root "$*"
+}
+unpack_root() {
+  local package name
+  guest_apt "$2/apt" apt-get -q update
+  guest_apt "$2/apt" apt-get -qy install --download-only --no-install-recommends $1
+  for name in bin sbin lib; do
+    mkdir -p "$2/usr/$name"
+    ln -s "usr/$name" "$2/$name"
+  done
+  for package in "$2"/apt/cache/archives/*.deb; do
+    dpkg-deb --fsys-tarfile "$package" | tar -x --keep-directory-symlink -C "$2"
+  done
+  cp "$2/usr/share/base-passwd/passwd.master" "$2/etc/passwd"
+  cp "$2/usr/share/base-passwd/group.master" "$2/etc/group"
+  rm -r "$2/apt"
+}
+
+# guest_kernel NAME MODULE... sets $kernel to a directory with the guest's vmlinuz and those modules,
+# numbered in load order. The default guest is 6.1, and $deb may name another linux-image package.
 guest_kernel() {
   local name
-  name=$1-$(basename "${deb:-6.1}" .deb)
+  select_guest "${guest:-6.1}"
+  name=$1-$(basename "${deb:-$guest}" .deb)
   cached "$name" unpack_kernel "${*:2}"
   kernel=$cache/$name
 }
@@ -67,12 +113,9 @@ unpack_kernel() {
   local tree=$2/package package version module n=100
   mkdir "$tree" "$2/modules"
   if [ -z "${deb:-}" ]; then
-    package=$(apt-cache depends linux-image-amd64 | awk '/Depends/ { print $2 }' || true)
-    if [[ $package != linux-image-6.1.* ]]; then
-      say "apt offers no Linux 6.1: run apt-get update on Debian 12, or set VM_KERNEL_DEB"
-      exit 1
-    fi
-    (cd "$tree" && apt-get download -q "$package")
+    guest_apt "$tree/apt" apt-get -q update
+    package=$(guest_apt "$tree/apt" apt-cache depends "$image" | awk '/Depends: linux-image/ { print $2 }')
+    (cd "$tree" && guest_apt "$tree/apt" apt-get -q download "$package")
     deb=$(echo "$tree"/*.deb)
   fi
   dpkg-deb -x "$deb" "$tree"
@@ -82,7 +125,10 @@ unpack_kernel() {
   cp "$tree/boot/vmlinuz-$version" "$2/vmlinuz"
   for module in $(modprobe -d "$tree" -S "$version" --show-depends -a $1 |
     awk '$1 == "insmod" && !seen[$2]++ { print $2 }'); do
-    cp "$module" "$2/modules/$((n++))-$(basename "$module")"
+    case $module in
+    *.xz) xz -dc "$module" ;;
+    *) cat "$module" ;;
+    esac >"$2/modules/$((n++))-$(basename "$module" .xz)"
   done
   rm -r "$tree"
 }
