@@ -1,9 +1,9 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"os"
 	"os/exec"
 	"runtime"
@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/inherited"
 )
 
 // Name is what a guard is called in a list of processes.
@@ -111,7 +113,7 @@ func command(ctx context.Context, dir string, dev uint64, from *os.File) *exec.C
 	cmd.ExtraFiles = []*os.File{from}
 	// Never a pipe or a terminal of ours, nor what our parent left open: who reads that to its end would
 	// wait for the guard.
-	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
+	cmd.Err = cmp.Or(cmd.Err, inherited.CloseOnExec())
 	if fi, err := os.Stderr.Stat(); err == nil && fi.Mode().IsRegular() {
 		cmd.Stderr = os.Stderr
 	}

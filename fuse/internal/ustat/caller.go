@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"os/exec"
 	"strconv"
@@ -15,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/inherited"
 )
 
 // Threads is how many calls can be in progress.
@@ -61,7 +62,10 @@ func Start(dev uint64) (*Caller, error) {
 		_ = unix.SetNonblock(pair[0], true) // else it occupies a thread
 		go c.threads[i].relay(os.NewFile(uintptr(pair[0]), name))
 	}
-	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) // what our parent left open, since Linux 5.11
+	if err := inherited.CloseOnExec(); err != nil {
+		c.Close()
+		return nil, err
+	}
 	if err := cmd.Start(); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("start %s: %w", name, err)

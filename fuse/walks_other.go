@@ -1,7 +1,0 @@
-//go:build !amd64
-
-package fuse
-
-var oldWalks []int
-
-var oldChowns []int
