@@ -28,6 +28,7 @@ type Record struct {
 	Stale      bool   // the session's validity has passed: nothing is granted (4.7)
 	Mapped     bool   // the client may have dirty pages without holding Fw
 	Stores     bool   // a program has been seen to store to a mapping
+	Writer     bool   // the client has the file open for writing
 	Keep       uint32 // the low bits of the snapshot that its writes name
 
 	MaxSize uint64 // write range shown to the client (4.9)

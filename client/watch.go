@@ -83,7 +83,35 @@ func (c *Client) surveyName(k *Caller, dir *File, name string) (changes.Entry, e
 }
 
 func (c *Client) surveyed(o *op.Op, in *inode.Inode, name string) (changes.Entry, error) {
-	err := c.requests.Refresh(o, in, inode.StatMask)
-	writing := in.IsFile() && in.Cap.ID() != 0 && !in.Cap.Issued().Has(caps.FileShared)
-	return changes.Entry{Name: name, Ino: in.Ino, Attr: in.Attr, Writing: writing}, err
+	ask := c.requests.Refresh
+	if in.WrittenElsewhere { // a close recalls no cap, so the cache would not show it
+		ask = c.requests.Fetch
+	}
+	err := ask(o, in, inode.StatMask)
+	seemsWritten := in.Cap.ID() != 0 && !in.Cap.Issued().Has(caps.FileShared) // older ranks and mounts say no more
+	writing := in.IsFile() && (in.Use.Writer() || in.WrittenElsewhere || seemsWritten)
+	return changes.Entry{Name: name, Ino: in.Ino, Attr: in.Attr, Writing: writing,
+		ChangedHere: in.OwnCtime == in.Attr.Ctime, MadeHere: in.MadeHere}, err
+}
+
+// InoOf returns the inode that a name has now, or 0. It checks no permission, and gives the kernel nothing.
+func (c *Client) InoOf(k *Caller, dir wire.Ino, name string) (wire.Ino, error) {
+	ino, err := named(c, k, dir, func(o *op.Op, dir *inode.Inode) (wire.Ino, error) {
+		in, err := c.names.Find(o, dir, name)
+		if err != nil {
+			return 0, err
+		}
+		defer in.Unref()
+		return in.Ino, nil
+	})
+	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ESTALE) {
+		return 0, nil
+	}
+	return ino, err
+}
+
+// IsOpen reports whether a file is open for I/O through this client.
+func (c *Client) IsOpen(ino wire.Ino) (open bool) {
+	c.cached(ino, func(in *inode.Inode) { open = in.Use.Opens().Any() })
+	return open
 }

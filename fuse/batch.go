@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/fuse/internal/batch"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/internal/base/batchio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -148,7 +149,7 @@ func (b *batchFiles) submit(in *fuse.IoctlIn, arg []byte) fuse.Status {
 
 func (b *batchFiles) inspect(h *fuse.InHeader) (*batch.Caller, error) {
 	if !b.fs.watches {
-		return nil, fmt.Errorf("the mount cannot look at threads: %w", watchable())
+		return nil, fmt.Errorf("the mount cannot look at threads: %w", thread.Watchable())
 	}
 	caller, err := batch.Inspect(h.Pid, b.device, b.pathOf(batchDir(h.NodeId)))
 	if err == nil && h.Uid != noID && (h.Uid != caller.Creds.UID || h.Gid != caller.Creds.GID) {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse/internal/hold"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 )
 
@@ -29,8 +30,8 @@ import (
 // their way is bounded by the kernel: one for each thread that waits, and maxBackground.
 type device struct {
 	ps   *fuse.ProtocolServer
-	sync syncer       // nil: SYNCFS is not served
-	hold *unmountHold // or nil
+	sync syncer     // nil: SYNCFS is not served
+	hold *hold.Hold // or nil
 	file *os.File
 	conn syscall.RawConn
 	fd   int // of file; good until serve returns
@@ -84,6 +85,7 @@ const (
 
 // Requests by number, as far as they are treated apart (fuse(4)).
 const (
+	opLookup      = 1
 	opForget      = 2
 	opReadlink    = 5
 	opOpen        = 14
@@ -164,7 +166,7 @@ func (d *device) end(err error) {
 		go d.failed()
 	}
 	if d.hold != nil {
-		defer d.hold.close() // or serve would wait for its STATFS
+		defer d.hold.Close() // or serve would wait for its STATFS
 	}
 	d.open.over.Store(true)
 	d.open.each((*job).interrupt)
@@ -239,8 +241,8 @@ func (d *device) work(ps *fuse.ProtocolServer, j *job) {
 		ps, refusal = d.inotify.route(usual, req)
 	}
 	if d.hold != nil && ps == usual && isChange(req) {
-		d.hold.beginChange()
-		defer d.hold.endChange()
+		d.hold.BeginChange()
+		defer d.hold.EndChange()
 	}
 	if ps == nil {
 		d.refuseWith(j, op, cmp.Or(refusal, syscall.EIO))

@@ -1,4 +1,4 @@
-// Package fuse translates the kernel's requests into calls of client/ and nothing else;
+// Package fuse serves the kernel's requests with calls of client/, and keeps the kernel's caches coherent;
 // errno appears here and nowhere above.
 //
 //	kernel ── /dev/fuse ──▶ device.go ──▶ go-fuse ──▶ fs.go ──▶ client.Client
@@ -16,6 +16,14 @@
 //
 // batch.go serves a file that is no inode, through which programs read many files at once.
 // watch.go and inotify.go tell programs of the changes of other hosts.
+//
+// The components in internal/ own their state:
+//
+//	thread   answers all questions about a calling thread, from /proc
+//	hold     delays an unmount until the changes are durable, with the helper process of ustat
+//	inotify  finds the watches on the mount, and decides which events they get
+//	replay   makes the kernel raise those
+//	batch    checks and queues the reads of a batch file
 //
 // What the kernel does, and the rules B1–B12 that follow from it, are in
 // docs/internals/kernel.md. RELEASE, FORGET and FLUSH are answered without an RPC, unless a FLUSH

@@ -8,6 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse/internal/hold"
+	"github.com/capstan-fs/capstan/fuse/internal/replay"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/internal/base/jobs"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -22,7 +25,7 @@ type fileSystem struct {
 	aliases            *aliases
 	unlocker           unlocker // the fileSystem itself, unless seedBugs wraps it
 	dev                *device
-	watches            bool // threads can be looked at: see watchable
+	watches            bool // threads can be looked at: see thread.Watchable
 	own                revalidator
 	retries            openRetries
 	jobs               jobs.Cache
@@ -32,7 +35,7 @@ type fileSystem struct {
 	idmap              *idmap // nil: idmapped mounts are not allowed
 	batches            *batchFiles
 	streams            streams
-	hold               unmountHold
+	hold               *hold.Hold
 	squash             bool // see squashing
 }
 
@@ -50,6 +53,10 @@ func newFileSystem(c *client.Client, o options, log zerolog.Logger) *fileSystem 
 func (fs *fileSystem) ino(n uint64) wire.Ino { return fs.places.ino(n) }
 
 func (fs *fileSystem) String() string { return "capstan" }
+
+// killed reports whether nobody waits for what a thread has asked: it has a SIGKILL pending, or the
+// kernel has ended the connection and with it the request.
+func (fs *fileSystem) killed(pid uint32) bool { return fs.dev.ended() || thread.Killed(pid) }
 
 // caller is who asks. The channel that go-fuse has for INTERRUPT is not used: see device.cancel.
 func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
@@ -70,11 +77,22 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 	return k
 }
 
+// identifyForAudit completes the caller of an OPEN that truncates, like that of an audited operation.
+func (fs *fileSystem) identifyForAudit(k *client.Caller, h *fuse.InHeader) {
+	fresh := fs.callerWith(h, true)
+	k.UID, k.GID = fresh.UID, fresh.GID
+	k.Job = fs.jobs.Of(h.Pid)
+}
+
 // callerOf is caller without its bookkeeping.
 func (fs *fileSystem) callerOf(h *fuse.InHeader) client.Caller {
+	return fs.callerWith(h, auditedOps[h.Opcode%numOps])
+}
+
+func (fs *fileSystem) callerWith(h *fuse.InHeader, freshIDs bool) client.Caller {
 	k := client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Killed: fs.killed, Op: opNames[h.Opcode%numOps], Ino: fs.ino(h.NodeId)}
 	k.Cancel, k.Progress = fs.dev.cancel(h.Unique)
-	fs.idmap.complete(&k)
+	fs.idmap.complete(&k, freshIDs)
 	if fs.squash {
 		k.Squash()
 	}
@@ -84,6 +102,9 @@ func (fs *fileSystem) callerOf(h *fuse.InHeader) client.Caller {
 func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	if h.NodeId == rootNode && fs.places.top != rootNode {
 		return lookupInnerRoot(name, out)
+	}
+	if h.NodeId == replay.OutsideNode {
+		return fs.dev.inotify.pretender.ConfirmOutside(name, out)
 	}
 	if w := fs.own.walkOf(h); w != nil {
 		return fs.own.lookup(w, place{h.NodeId, name}, out)
@@ -104,6 +125,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 			fs.entry(h.NodeId, name, out, &e)
 		} // else node id 0: the absence may be trusted
 		return fs.tell(&k, h, name, out, &e, err)
+	}
+	if status(err) == fuse.EINTR { // its caller is being killed
+		return replay.KeepDentry
 	}
 	if err != nil {
 		return status(err)
@@ -163,7 +187,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 		return fs.own.getAttr(w, in.NodeId, out)
 	}
 	k := fs.caller(&in.InHeader)
-	if a, some := fs.c.Modes(fs.ino(in.NodeId)); some && fs.watches && checksPermission(in.Pid) {
+	if a, some := fs.c.Modes(fs.ino(in.NodeId)); some && fs.watches && thread.ChecksPermission(in.Pid) {
 		fs.fillAttr(&out.Attr, &a)
 		return fuse.OK
 	}
@@ -181,8 +205,8 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 func (fs *fileSystem) getattr(k *client.Caller, in *fuse.GetAttrIn) (client.Attr, error) {
 	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
 		if h := fs.fhs.get(in.Fh()); h != nil {
-			fs.revalidated(h, func() bool { return fs.watches && inCall(in.Pid, seeks) })
-			return fs.c.Revalidate(k, h.f, func() bool { return !fs.watches || inCall(in.Pid, seeks) })
+			fs.revalidated(h, func() bool { return fs.watches && thread.Seeks(in.Pid) })
+			return fs.c.Revalidate(k, h.f, func() bool { return !fs.watches || thread.Seeks(in.Pid) })
 		}
 	}
 	return fs.c.Getattr(k, fs.ino(in.NodeId))
@@ -206,7 +230,7 @@ func (fs *fileSystem) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.
 func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	k := fs.caller(&in.InHeader)
 	s := setattr(in)
-	if s.Set == 0 && fs.watches && k.Idmapped == nil && inChown(in.Pid) {
+	if s.Set == 0 && fs.watches && k.Idmapped == nil && thread.Chowns(in.Pid) {
 		s.Set = wire.SetKillSuid
 	}
 	a, err := fs.changeAttrs(&k, in, s)
@@ -289,6 +313,9 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 		return st
 	}
 	k := fs.caller(&in.InHeader)
+	if in.Flags&unix.O_TRUNC != 0 {
+		fs.identifyForAudit(&k, &in.InHeader)
+	}
 	if err := fs.checkOldProgram(&k, in); err != nil {
 		return status(err)
 	}
@@ -477,7 +504,7 @@ func (fs *fileSystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.St
 }
 
 func (fs *fileSystem) StatFs(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	if fs.hold.park(h.Pid) {
+	if fs.hold.Park(h.Pid) {
 		return fuse.OK
 	}
 	fs.beforeStatfs(h)

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -57,8 +57,9 @@ func newIdmap(fs *fileSystem) *idmap {
 	return &idmap{fs: fs, names: map[entryName]lookedUp{}, threads: map[uint32]hostIDs{}}
 }
 
-// complete fills in what a request's header leaves open.
-func (m *idmap) complete(k *client.Caller) {
+// complete fills in what a request's header leaves open. A file server's thread acts for one user after
+// another, so ids that may go into the audit log must be fresh.
+func (m *idmap) complete(k *client.Caller, fresh bool) {
 	if m == nil {
 		return
 	}
@@ -69,9 +70,9 @@ func (m *idmap) complete(k *client.Caller) {
 	m.mu.Lock()
 	ids := m.threads[k.PID]
 	m.mu.Unlock()
-	if time.Since(ids.read) > hostIDsLifetime {
+	if fresh || time.Since(ids.read) > hostIDsLifetime {
 		ids = hostIDs{read: time.Now()}
-		ids.uid, ids.gid = perm.HostIDs(k.PID)
+		ids.uid, ids.gid = thread.IDs(k.PID)
 		m.mu.Lock()
 		put(m.threads, k.PID, ids)
 		m.mu.Unlock()

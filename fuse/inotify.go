@@ -16,19 +16,28 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/fuse/internal/inotify"
+	"github.com/capstan-fs/capstan/fuse/internal/pathfd"
+	"github.com/capstan-fs/capstan/fuse/internal/replay"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/internal/base/changes"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// inotifier is the mount option inotify. One thread repeats the changes of other hosts as system calls
-// (replay.go), and its requests go to a file system that only pretends to apply them (pretend.go).
+// pretended are the requests that a pretender serves. Its ENOSYS to another would turn that off for all.
+var pretended = opSet("LOOKUP", "GETATTR", "GETXATTR", "MKNOD", "MKDIR", "UNLINK", "RMDIR", "RENAME", "SETATTR",
+	"REMOVEXATTR", "OPEN", "FLUSH")
+
+// inotifier is the mount option inotify. It runs the thread of package replay, and routes its requests.
 type inotifier struct {
-	follower *inotify.Follower
-	replayer *replayer
-	server   *fuse.ProtocolServer // of the pretender
-	state    *mountstate.State    // or nil
-	readOnly bool                 // as mounted
+	follower  *inotify.Follower
+	replayer  *replay.Replayer
+	pretender *replay.Pretender
+	point     *mountpoint
+	mounted   *mountState
+	server    *fuse.ProtocolServer // of the pretender
+	state     *mountstate.State    // or nil
+	readOnly  bool                 // as mounted
 
 	thread atomic.Uint32
 	former []uint32 // that thread in earlier processes
@@ -39,13 +48,15 @@ func (s *Server) attachInotify(cfg Config, o options) error {
 	if !o.inotify || s.fs.c.ReadOnly() { // nothing changes in a snapshot
 		return nil
 	}
-	n := &inotifier{replayer: newReplayer(s.fs, &s.point), readOnly: o.flags&unix.MS_RDONLY != 0}
+	replayer := replay.New(replayedMount{s.fs, &s.point}, s.point.dev, s.log)
+	n := &inotifier{replayer: replayer, pretender: replayer.Pretender(), point: &s.point, mounted: &s.fs.mounted,
+		readOnly: o.flags&unix.MS_RDONLY != 0}
 	if s.succession != nil {
 		n.state = s.succession.State
 		n.former = slices.Clone(n.state.Inotify.Threads[:])
 	}
 	n.follower = inotify.New(surveyor{s.fs.c}, n.replayer, s.point.dev, n.state, s.log)
-	n.server = fuse.NewProtocolServer(n.replayer.pretender, logPanics(*deviceOptions(cfg, o), s.log))
+	n.server = fuse.NewProtocolServer(n.pretender, logPanics(*deviceOptions(cfg, o), s.log))
 	if _, st := n.server.HandleRequest([][]byte{s.dev.init}, [][]byte{make([]byte, maxHead)}); !st.Ok() {
 		return fmt.Errorf("mount option inotify: repeat the kernel's INIT request: %v", st)
 	}
@@ -88,10 +99,10 @@ func (n *inotifier) run(ctx context.Context, started chan<- error) {
 	}
 	err := unix.Unshare(unix.CLONE_FS)
 	if err == nil && n.readOnly {
-		err = makeSuperblockWritable(n.replayer.point)
+		err = makeSuperblockWritable(n.point)
 	}
 	if err == nil {
-		err = n.replayer.probe()
+		err = n.replayer.Probe()
 	}
 	started <- err
 	if err == nil {
@@ -105,7 +116,7 @@ func makeSuperblockWritable(point *mountpoint) error {
 	if err != nil {
 		return err
 	}
-	defer closePath(root)
+	defer pathfd.Close(root)
 	config, err := unix.Fspick(root, "", unix.FSPICK_CLOEXEC|unix.FSPICK_EMPTY_PATH)
 	if err != nil {
 		return fmt.Errorf("a read-only mount needs Linux 5.12: fspick: %w", err)
@@ -115,25 +126,27 @@ func makeSuperblockWritable(point *mountpoint) error {
 
 // route returns the server of a request, or else the error to answer with.
 func (n *inotifier) route(usual *fuse.ProtocolServer, req []byte) (*fuse.ProtocolServer, syscall.Errno) {
-	op, p := opcode(req), n.replayer.pretender
-	node, thread := binary.NativeEndian.Uint64(req[16:]), binary.NativeEndian.Uint32(req[32:])
-	own := thread != 0 && thread == n.thread.Load()
+	op, p := opcode(req), n.pretender
+	node, caller := binary.NativeEndian.Uint64(req[16:]), binary.NativeEndian.Uint32(req[32:])
+	own := caller != 0 && caller == n.thread.Load()
 	// The kernel may also write a program's dirty pages back in the name of that thread (W6).
 	replays := pretended[op%numOps] || isChange(req) && op != opWrite
 	switch {
-	case own && !isStandIn(node) && (!replays || p.truthful.Load() && !isChange(req)):
+	case own && !replay.IsStandIn(node) && (!replays || p.Truthful() && !isChange(req)):
 		return usual, 0
 	case own && pretended[op%numOps]:
 		return n.server, 0
-	case own || isStandIn(node):
+	case node == replay.OutsideNode && op == opLookup: // see Pretender.ConfirmOutside
+		return usual, 0
+	case own || replay.IsStandIn(node):
 		return nil, syscall.EIO
-	case replays && thread != 0 && slices.Contains(n.former, thread) && killed(thread):
-		return nil, syscall.EINTR // its process has died in the middle of a replay (IN1)
-	case n.readOnly && needsWriteAccess(req) && p.fs.mounted.refresh().readOnly:
+	case replays && caller != 0 && slices.Contains(n.former, caller) && thread.Killed(caller):
+		return nil, syscall.Errno(replay.KeepDentry) // its process has died in the middle of a replay (IN1)
+	case n.readOnly && needsWriteAccess(req) && n.mounted.refresh().readOnly:
 		return nil, syscall.EROFS // a bind mount of it may have been made writable
 	}
-	n.follower.NoteCaller(thread)
-	p.attrs.await()
+	n.follower.NoteCaller(caller)
+	p.AwaitAttrs()
 	return usual, 0
 }
 
@@ -146,15 +159,11 @@ func needsWriteAccess(req []byte) bool {
 }
 
 // replaysIn reports whether names in a directory must get no timeout at the moment. n may be nil.
-func (n *inotifier) replaysIn(dir uint64) bool { return n != nil && n.replayer.pretender.concerns(dir) }
+func (n *inotifier) replaysIn(dir uint64) bool { return n != nil && n.pretender.Concerns(dir) }
 
 // hasStandInAt reports whether the kernel still has one under a name. n may be nil.
 func (n *inotifier) hasStandInAt(at place) bool {
-	if n == nil {
-		return false
-	}
-	s := n.replayer.pretender.arrival.Load()
-	return s != nil && s.absent == at && (&notifier{dev: n.replayer.fs.dev}).has(s.standIn)
+	return n != nil && n.pretender.HasStandInAt(replay.Place{Dir: at.dir, Name: at.name})
 }
 
 // resize runs fn, which changes the kernel's size of a file, again if a replay may have undone that. n may
@@ -164,24 +173,19 @@ func (n *inotifier) resize(fn func()) {
 		fn()
 		return
 	}
-	for gate, again := &n.replayer.pretender.attrs, true; again; {
-		before := gate.await()
+	for again := true; again; {
+		before := n.pretender.AwaitAttrs()
 		fn()
-		again = gate.await() != before
+		again = n.pretender.AwaitAttrs() != before
 	}
 }
 
 // pause keeps the thread out of the mount until resume is called. It gives up after a while. n may be nil.
 func (n *inotifier) pause() (resume func()) {
-	const patience = 2 * time.Second
-	if n != nil {
-		select {
-		case n.replayer.turn <- struct{}{}:
-			return func() { <-n.replayer.turn }
-		case <-time.After(patience):
-		}
+	if n == nil {
+		return func() {}
 	}
-	return func() {}
+	return n.replayer.Pause()
 }
 
 // beforeUnmount keeps the thread from making the mount busy for a moment. n may be nil.
@@ -200,6 +204,8 @@ func (s *Server) InotifyStats() inotify.Stats {
 
 // surveyor implements inotify.Client.
 type surveyor struct{ *client.Client }
+
+func (surveyor) Changes(ino wire.Ino) bool { return ino != 0 && !client.InSnapshot(ino) }
 
 func (s surveyor) Survey(ctx context.Context, ino wire.Ino, limit int) ([]changes.Entry, error) {
 	return s.Client.Survey(&client.Caller{Op: "inotify", Ino: ino, Cancel: ctx.Done()}, ino, limit)

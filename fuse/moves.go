@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -100,10 +101,10 @@ func (t *places) alive(id uint64) bool {
 }
 
 // attempt records that a thread is to move node id. It refuses a call that has failed once.
-func (m *moves) attempt(id uint64, from place, thread uint32) bool {
-	a := attempt{thread: thread, began: time.Now()}
-	if thread != listing {
-		a.call = string(currentCall(thread))
+func (m *moves) attempt(id uint64, from place, caller uint32) bool {
+	a := attempt{thread: caller, began: time.Now()}
+	if caller != listing {
+		a.call = thread.Call(caller)
 		for _, other := range m.open {
 			if slices.ContainsFunc(other.attempts, a.repeats) {
 				return false
@@ -123,7 +124,7 @@ func (m *moves) attempt(id uint64, from place, thread uint32) bool {
 		m.count.Store(int32(len(m.open)))
 	}
 	mv.attempts = append(slices.DeleteFunc(mv.attempts, func(b attempt) bool {
-		return b.thread == thread || b.expired()
+		return b.thread == caller || b.expired()
 	}), a)
 	return true
 }

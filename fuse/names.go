@@ -2,11 +2,13 @@ package fuse
 
 import (
 	"encoding/binary"
+	"time"
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -92,4 +94,9 @@ func (n *notifier) expire(dir uint64, name string) {
 	binary.NativeEndian.PutUint32(b[28:], 1) // FUSE_EXPIRE_ONLY
 	copy(b[head:], name)
 	n.dev.notify(b) // ENOENT: it does not have the name
+}
+
+// TookIn waits until threads have taken their answers in, and returns those that have not.
+func (n *watcher) TookIn(threads []uint32, limit time.Duration) []uint32 {
+	return thread.TookIn(threads, limit, n.boost)
 }

@@ -1,8 +1,11 @@
 package fuse
 
 import (
+	"encoding/binary"
 	"slices"
 	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 )
 
 // The kernel's requests by number, as far as they are answered here (fuse(4)).
@@ -42,4 +45,15 @@ func Ops() map[string]uint64 {
 		}
 	}
 	return m
+}
+
+var changingOps = opSet("SETATTR", "SYMLINK", "MKNOD", "MKDIR", "UNLINK", "RMDIR", "RENAME", "RENAME2", "LINK", "WRITE",
+	"SETXATTR", "REMOVEXATTR", "CREATE", "TMPFILE", "FALLOCATE", "COPY_FILE_RANGE", "IOCTL")
+
+// isChange reports whether a request may leave something to flush.
+func isChange(req []byte) bool {
+	if op := opcode(req); op != opOpen {
+		return changingOps[op%numOps] && (op != opIoctl || !readsChanges(req))
+	}
+	return len(req) >= inHeader+4 && binary.NativeEndian.Uint32(req[inHeader:])&unix.O_TRUNC != 0
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/fuse/internal/pathfd"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -39,7 +40,7 @@ func (r *revalidator) withFile(ino wire.Ino, fn func(w *ownWalk, fd int) error) 
 		return err
 	}
 	name := strconv.Itoa(unix.Gettid())
-	fd, err := openName(dir, name)
+	fd, err := pathfd.Open(dir, name)
 	closeErr := unix.Close(dir)
 	if err != nil {
 		return errors.Join(err, closeErr)
@@ -55,7 +56,7 @@ func (r *revalidator) openBackDoor() (int, error) {
 		return -1, err
 	}
 	defer func() { _ = unix.Close(root) }() // an O_PATH descriptor has nothing to flush
-	return openName(root, backDoorName)
+	return pathfd.Open(root, backDoorName)
 }
 
 // cacheBackDoor does the first lookup, the only one that needs the lock of the root directory.
@@ -132,7 +133,7 @@ func (n *notifier) HoldAppends(ino wire.Ino, held func(), release <-chan struct{
 
 func holdInode(w *ownWalk, fd int, hold *inodeHold) error {
 	w.hold.Store(hold)
-	if err := unix.Removexattr(fmt.Sprintf("/proc/self/fd/%d", fd), holdXattr); !errors.Is(err, unix.ENODATA) {
+	if err := unix.Removexattr(pathfd.Name(fd), holdXattr); !errors.Is(err, unix.ENODATA) {
 		return err
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 const (
 	minorOldest           = 27 // Linux 4.18
 	minorLongInit         = 36 // INIT has a second word of flags
+	minorExpireOnly       = 38 // Linux 6.5, which also revalidates the target of a rename
 	minorWritebackInPlace = 44 // write-back keeps the page until it is answered
 	minorPrune            = 45 // NOTIFY_PRUNE
 )
@@ -53,6 +54,9 @@ func readInit(req []byte) ([]byte, protocol, error) {
 	p := protocol{minor: word(initMinor), flags: uint64(word(initFlags))}
 	if p.flags&fuse.CAP_INIT_EXT != 0 && len(req) >= initFlags2+4 {
 		p.flags |= uint64(word(initFlags2)) << 32
+	}
+	if p.minor < minorExpireOnly { // RHEL 8 and 9 have the flag without the rest
+		p.flags &^= fuse.CAP_HAS_EXPIRE_ONLY
 	}
 	if v := os.Getenv(protocolEnv); v != "" {
 		digits, ok := strings.CutPrefix(v, "7.")

@@ -34,6 +34,7 @@ func TestReadInit(t *testing.T) {
 		{name: "Linux 4.18", body: []uint32{7, 27, 0, 5}, want: protocol{27, 5}},
 		{name: "second flags word", body: []uint32{7, 45, 0, all, 3}, want: protocol{45, 3<<32 | all}},
 		{name: "masked", env: "7.34", body: []uint32{7, 45, 0, all, all}, want: protocol{34, 1<<30 - 1}},
+		{name: "RHEL 9.4", body: []uint32{7, 37, 0, all, fuse.CAP_HAS_EXPIRE_ONLY >> 32}, want: protocol{37, all}},
 		{name: "too old", body: []uint32{7, 26, 0, 0}, err: "Linux 4.18"},
 		{name: "bad mask", env: "old", body: []uint32{7, 45, 0, 0}, err: protocolEnv},
 		{name: "cut off", body: []uint32{7, 45}, err: "not INIT"},

@@ -193,7 +193,7 @@ func (s *Server) tryHandOver(ctx context.Context, socket int, limit time.Duratio
 	defer cancel()
 	s.dev.intake.gate.Lock()
 	defer s.dev.intake.gate.Unlock()
-	resume := s.fs.hold.suspend()
+	resume := s.fs.hold.Suspend()
 	defer resume()
 	s.dev.drain(50 * time.Millisecond)
 	return s.fs.c.Freeze(ctx, func() error { return s.guard.ExitInFavourOf(socket, s.successor()) })

@@ -1,12 +1,9 @@
 package fuse
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse/internal/pathfd"
+	"github.com/capstan-fs/capstan/fuse/internal/replay"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -100,23 +100,13 @@ func (r *revalidator) openDir(node uint64) (fd int, err error) {
 	fd, err = r.mountpoint.open()
 	for ; err == nil && len(path) > 0; path = path[1:] {
 		parent := fd
-		fd, err = openName(parent, path[0])
+		fd, err = pathfd.Open(parent, path[0])
 		err = errors.Join(err, unix.Close(parent))
 	}
 	if err != nil {
 		return -1, fmt.Errorf("open the directory through %s: %w", r.mountpoint.dir, err)
 	}
 	return fd, nil
-}
-
-// openName looks a name up and sends no OPEN. It follows no symlink and enters no other mount.
-func openName(dir int, name string) (int, error) {
-	const flags = unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC
-	fd, err := unix.Openat2(dir, name, &unix.OpenHow{Flags: flags, Resolve: unix.RESOLVE_NO_XDEV})
-	if err == unix.ENOSYS { // before Linux 5.6
-		return unix.Openat(dir, name, flags, 0)
-	}
-	return fd, err
 }
 
 func (r *revalidator) revalidateName(dir int, target place, stop <-chan struct{}) error {
@@ -137,7 +127,7 @@ func (r *revalidator) revalidateName(dir int, target place, stop <-chan struct{}
 			return errStopped
 		case <-poll.C:
 			// The thread may have gone on to another walk while it was looked at.
-			if th := w.thread.Load(); w.retried.Load() && missedDentryCache(th) && w.thread.Load() == th {
+			if th := w.thread.Load(); w.retried.Load() && thread.MissedDentryCache(th) && w.thread.Load() == th {
 				return nil
 			}
 		}
@@ -147,7 +137,7 @@ func (r *revalidator) revalidateName(dir int, target place, stop <-chan struct{}
 func (r *revalidator) walk(dir int, w *ownWalk) error {
 	defer r.begin(w)()
 	(&notifier{dev: r.fs.dev}).inode(w.target.dir, -1) // so that the walk starts with a GETATTR
-	fd, err := openName(dir, w.target.name)
+	fd, err := pathfd.Open(dir, w.target.name)
 	switch err {
 	case nil:
 		err = unix.Close(fd)
@@ -158,15 +148,6 @@ func (r *revalidator) walk(dir int, w *ownWalk) error {
 		return errors.Join(errNotRetried, err)
 	}
 	return err
-}
-
-// slowLookups are the kernel functions in which a walk sleeps when it has found no valid dentry.
-var slowLookups = []string{"lookup_slow", "walk_component", "path_lookupat", "d_alloc_parallel", "rwsem_down_read"}
-
-// missedDentryCache reports whether one of our own threads sleeps in such a function.
-func missedDentryCache(thread uint32) bool {
-	at, err := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/wchan", thread))
-	return err == nil && slices.ContainsFunc(slowLookups, func(f string) bool { return bytes.Contains(at, []byte(f)) })
 }
 
 // begin makes the requests of the calling thread those of w until end is called.
@@ -238,7 +219,7 @@ func (r *revalidator) lookup(w *ownWalk, at place, out *fuse.EntryOut) fuse.Stat
 	}
 	node, isDir := r.fs.places.nodeAt(at)
 	if w.over.Load() || at != w.target && !isDir {
-		return fuse.EINTR // the one answer that leaves a dentry as it is
+		return replay.KeepDentry
 	}
 	ino := r.fs.ino(node)
 	if at == w.target {

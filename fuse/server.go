@@ -17,6 +17,8 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/fuse/guard"
+	"github.com/capstan-fs/capstan/fuse/internal/hold"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -227,7 +229,8 @@ func (s *Server) abortFailed() {
 // attach connects the device, the file system and the client.
 func (s *Server) attach(o options) *notifier {
 	s.fs.dev, s.fs.batches.device = s.dev, s.point.dev
-	s.fs.hold.start(s.fs, s.point.dev)
+	s.fs.hold = hold.Start(unmounting{s.fs}, s.point.dev, s.log)
+	s.dev.hold = s.fs.hold
 	if o.idmap && s.dev.protocol.flags&fuse.CAP_ALLOW_IDMAP != 0 {
 		s.fs.idmap = newIdmap(s.fs)
 	} else if o.idmap {
@@ -240,7 +243,7 @@ func (s *Server) attach(o options) *notifier {
 	plain := notifier{dev: s.dev, places: &s.fs.places, aliases: s.fs.aliases, grows: &s.grows, own: &s.fs.own, policy: cachePolicy(s.dev.protocol, o)}
 	plain.backgroundLimit = &backgroundLimit{point: &s.point, usual: int(s.dev.background), log: s.log}
 	var names client.Notifier = &plain // names are asked for each time
-	blind := watchable()
+	blind := thread.Watchable()
 	watching := watcher{plain, !o.noBoost}
 	if s.fs.watches = blind == nil; s.fs.watches {
 		names, s.fs.fhs.creators.watcher = &watching, &watching
@@ -334,7 +337,7 @@ func (s *Server) Unmount() error {
 	}
 	if s.dev.connected() {
 		defer s.dev.inotify.pause()()
-		resume := s.fs.hold.suspend()
+		resume := s.fs.hold.Suspend()
 		if err := s.point.unmount(false); err != nil {
 			resume()
 			return err

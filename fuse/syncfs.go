@@ -3,9 +3,6 @@ package fuse
 import (
 	"context"
 	"encoding/binary"
-	"fmt"
-	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 )
 
 // The kernel passes syncfs(2) on only if it offers HAS_SYNCFS (F13). But `sync -f` opens its argument
@@ -25,8 +23,8 @@ const (
 
 // syncAll flushes for a caller, unless that is killed.
 func (fs *fileSystem) syncAll(h *fuse.InHeader) fuse.Status {
-	thread := h.Pid
-	return fs.flush(func() bool { return fs.killed(thread) })
+	caller := h.Pid
+	return fs.flush(func() bool { return fs.killed(caller) })
 }
 
 // flush makes all changes durable. It gives up if write-back stands still, or nobody waits any more.
@@ -52,19 +50,20 @@ func (fs *fileSystem) flush(abandoned func() bool) fuse.Status {
 	return fuse.OK
 }
 
-// runs reports whether a thread belongs to a program of that name.
-func runs(thread uint32, program string) bool {
-	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", thread))
-	return err == nil && string(name) == program+"\n"
-}
+// unmounting implements hold.Mount.
+type unmounting struct{ fs *fileSystem }
 
-// beforeStatfs stands in for unmountHold where there is no ustat(2), as on arm64. umount(8) calls
+func (u unmounting) Flush(abandoned func() bool) { u.fs.flush(abandoned) }
+func (u unmounting) Durable() bool               { return u.fs.c.Durable() }
+func (u unmounting) Ended() bool                 { return u.fs.dev.ended() }
+
+// beforeStatfs stands in for the hold where there is no ustat(2), as on arm64. umount(8) calls
 // statfs first, and goes on whatever the result.
 func (fs *fileSystem) beforeStatfs(h *fuse.InHeader) {
-	if fs.hold.broken.Load() && runs(h.Pid, "umount") {
+	if fs.hold.Broken() && thread.Runs(h.Pid, "umount") {
 		fs.syncAll(h)
 	}
-	if fs.dev.inotify != nil && runs(h.Pid, "umount") && fs.callerOf(h).UID == 0 {
+	if fs.dev.inotify != nil && thread.Runs(h.Pid, "umount") && fs.callerOf(h).UID == 0 {
 		fs.dev.inotify.beforeUnmount()
 	}
 }
@@ -73,11 +72,10 @@ func (fs *fileSystem) beforeStatfs(h *fuse.InHeader) {
 // look into /proc.
 func (fs *fileSystem) beforeOpen(in *fuse.OpenIn) fuse.Status {
 	const telling = unix.O_NONBLOCK | unix.O_DIRECTORY | unix.O_NOFOLLOW
-	if in.Flags&telling != unix.O_NONBLOCK || !runs(in.Pid, "sync") {
+	if in.Flags&telling != unix.O_NONBLOCK || !thread.Runs(in.Pid, "sync") {
 		return fuse.OK
 	}
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", in.Pid))
-	if err == nil && !slices.ContainsFunc(strings.Split(string(line), "\x00"), isFileSystemFlag) {
+	if !thread.MayHaveArgument(in.Pid, isFileSystemFlag) {
 		return fuse.OK // it calls fsync
 	}
 	return fs.syncAll(&in.InHeader)

@@ -1,13 +1,11 @@
 package fuse
 
 import (
-	"bytes"
 	"encoding/binary"
-	"os"
-	"strconv"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,36 +26,20 @@ func (fs *fileSystem) ticketOf(i wire.Ino, pid uint32) uint64 {
 	if len(of) == 0 {
 		return 0
 	}
-	pid, _ = processOf(pid)
+	pid, _ = thread.Process(pid)
 	for range 64 {
 		if t := of[pid]; t != 0 || pid <= 1 {
 			return t
 		}
-		_, pid = processOf(pid)
+		_, pid = thread.Process(pid)
 	}
 	return 0
-}
-
-// processOf is the process that a thread belongs to, and its parent; 0: there is none.
-func processOf(tid uint32) (process, parent uint32) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(int(tid)) + "/status")
-	if err != nil {
-		return 0, 0
-	}
-	return statusField(b, "Tgid:"), statusField(b, "PPid:")
-}
-
-func statusField(status []byte, field string) uint32 {
-	_, rest, _ := bytes.Cut(status, []byte("\n"+field))
-	line, _, _ := bytes.Cut(rest, []byte("\n"))
-	n, _ := strconv.ParseUint(string(bytes.TrimSpace(line)), 10, 32)
-	return uint32(n)
 }
 
 // ticketAt is the newest ticket of a lock that the open file has: a flock or an OFD lock, or
 // else a POSIX lock that the asking process took; 0: none.
 func (fs *fileSystem) ticketAt(h *handle, i wire.Ino, pid uint32) (t uint64) {
-	pid, _ = processOf(pid)
+	pid, _ = thread.Process(pid)
 	fs.c.LockTickets(i, func(l *wire.FileLock) {
 		if h.owns(l) || !l.Flock && l.PID == pid {
 			t = max(t, l.Ticket)

@@ -514,6 +514,8 @@ type InodeStat struct {
 
 	// Watched is a hint that a subscriber waits for the changes of the inode or of its directory.
 	Watched bool `wire:"optional,5"`
+	// WrittenElsewhere says that another client has the file open for writing. Subscribers will hear of its close.
+	WrittenElsewhere bool `wire:"optional,6"`
 }
 
 // Cap is the state of the client's cap as the rank last told it.
@@ -639,6 +641,8 @@ type CapUpdate struct {
 	Appended bool `wire:"optional,4"`
 	// Closed says that the last writer of the client has closed the file, and that nothing is left to flush.
 	Closed bool `wire:"optional,5"`
+	// Writer says that an update with Closed is still to come.
+	Writer bool `wire:"optional,6"`
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.
@@ -765,6 +769,7 @@ type ReconnectCap struct {
 	Mtime    Time
 
 	Region *caps.Region `wire:"optional"`
+	Writer bool         `wire:"optional,6"` // as in CapUpdate
 }
 
 // ReconnectLock is a held or awaited file lock; Tid is that of the waiting request, WaitedUs for

@@ -44,7 +44,8 @@ var allowed = map[string][]string{
 	"msgr":     {"wire"},
 	"monc":     {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter": {"clustermap", "msgr", "wire", "monc"},
-	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat", "fuse/internal/batch", "fuse/internal/inotify"},
+	"fuse": {"client", "wire", "fuse/guard", "fuse/internal/batch", "fuse/internal/inotify",
+		"fuse/internal/hold", "fuse/internal/pathfd", "fuse/internal/replay", "fuse/internal/thread"},
 
 	"fsck/internal/extsort": {},
 	"fsck/internal/guess":   {"mds", "wire", "internal/base/xattr"},
@@ -65,9 +66,14 @@ var allowed = map[string][]string{
 		"internal/shell/admin",
 	},
 
-	"fuse/guard":            {},
+	"internal/inherited":    {},
+	"fuse/internal/hold":    {"fuse/internal/ustat"},
+	"fuse/internal/pathfd":  {},
+	"fuse/internal/replay":  {"wire", "fuse/internal/inotify", "fuse/internal/pathfd"},
+	"fuse/internal/thread":  {},
+	"fuse/guard":            {"internal/inherited"},
 	"fuse/internal/batch":   {"wire"},
-	"fuse/internal/ustat":   {},
+	"fuse/internal/ustat":   {"internal/inherited"},
 	"fuse/internal/inotify": {"wire"},
 	"lockcert":              {},
 	"internal/archtest":     {},

@@ -58,6 +58,7 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 		}
 	}
 	u.Closed = in.Buffer == nil && in.Use.TakeClose()
+	u.Writer = in.Use.Writer()
 	if c.Paused() && d.Unsent() {
 		u.BufferedSize = a.Size
 	}

@@ -46,6 +46,9 @@ func (u *Use) Close(o Opens) (last bool) {
 // OwesClose reports whether the last writer has closed the file, and TakeClose has not said so.
 func (u *Use) OwesClose() bool { return u.closedWriter && u.opens.Write == 0 }
 
+// Writer reports whether the file is open for writing, or the rank has yet to hear of its close.
+func (u *Use) Writer() bool { return u.opens.Write > 0 || u.closedWriter }
+
 // TakeClose is OwesClose for a message to the rank.
 func (u *Use) TakeClose() bool {
 	owed := u.OwesClose()

@@ -50,7 +50,10 @@ type Inode struct {
 	HasACL            bool
 	Embedded          bool // a delegation of its directory covers it
 	Watched           bool // see wire.InodeStat
+	WrittenElsewhere  bool // likewise
+	MadeHere          bool // by this client
 	Clone             bool
+	OwnCtime          wire.Time // after the last change that this client has made
 	Keep              *wire.Keep
 	HeldElsewhere     bool   // it is deleted, but another host may still open it
 	Version           uint64 // capability: of the content, by the last cap message; see ContentVersion

@@ -98,6 +98,7 @@ func (in *Inode) PredictUnlink(now wire.Time) {
 // PredictCtime ends each prediction, and mirrors its result.
 func (in *Inode) PredictCtime(now wire.Time) {
 	in.Attr.Ctime = wire.MaxTime(in.Attr.Ctime, now)
+	in.OwnCtime = in.Attr.Ctime
 	in.Save()
 }
 

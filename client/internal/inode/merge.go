@@ -51,6 +51,7 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 	}
 	if st.Valid&wire.MaskFile != 0 {
 		in.mergeFile(st)
+		in.WrittenElsewhere = st.WrittenElsewhere
 	} else if st.TruncSeq > in.TruncSeq && st.Cap != nil && st.Cap.Pending&(caps.FileWr|caps.FileRd) != 0 {
 		// Others write too, so the rank does not know the size. But a flush that misses this truncation
 		// would change no size, and a read would return zeros up to the old one.
@@ -220,6 +221,7 @@ func (in *Inode) touch(now wire.Time) {
 
 // MarkDirty records a local change of mtime, ctime and the attributes in also.
 func (in *Inode) MarkDirty(also wire.SetMask) {
+	in.OwnCtime = in.Attr.Ctime
 	if in.Dirty.Mark(also, in.table.Env.Now) {
 		in.Activate()
 	}

@@ -83,7 +83,7 @@ func (r *Recovery) Declare(s *session.Session, d *session.Declaration) {
 		}
 		if at := in.Location(); in.At == s && in.Cap.ID() != 0 {
 			d.AddCap(wire.ReconnectCap{Ino: in.Ino, Parent: at.Parent, Name: at.Name, Issued: in.Cap.Implemented(),
-				Wanted: in.Wanted(), Size: in.Attr.Size, Mtime: in.Attr.Mtime, Region: in.Cap.Region()})
+				Wanted: in.Wanted(), Size: in.Attr.Size, Mtime: in.Attr.Mtime, Region: in.Cap.Region(), Writer: in.Use.Writer()})
 		}
 		if in.At == s && (!in.Stranded || !r.reclaim.files[in].unlocked) {
 			for l := range in.Locks.All() {

@@ -90,6 +90,7 @@ func (a *Applier) Complete(o *op.Op, cl *request.Call, m *wire.Reply) {
 		a.Delegated(cl.Session, x.Target, m)
 	}
 	a.Apply(o, cl, x)
+	noteOwnChange(cl, x)
 	a.saveOutcome(cl)
 	if cl.Target != nil && m.Early && session.MakesFile(cl.Req.Op) {
 		cl.Target.Changes.BeginCreation(&cl.Call)
@@ -102,6 +103,22 @@ func (a *Applier) Complete(o *op.Op, cl *request.Call, m *wire.Reply) {
 		cl.Target = nil
 	}
 	close(cl.Done)
+}
+
+// noteOwnChange lets a survey tell this client's changes from those of others.
+func noteOwnChange(cl *request.Call, x Inodes) {
+	r, m := cl.Req, cl.Reply
+	if !r.Op.Mutates() || m.Errno != 0 || m.Existed {
+		return
+	}
+	for _, in := range [...]*inode.Inode{x.Target, x.Dir, x.Dir2} {
+		if in != nil {
+			in.OwnCtime = in.Attr.Ctime
+		}
+	}
+	if x.Target != nil && (session.MakesFile(r.Op) || r.Op == wire.OpMkdir || r.Op == wire.OpSymlink || r.Op == wire.OpMknod) {
+		x.Target.MadeHere = true
+	}
 }
 
 // saveOutcome records it for a successor process, before the rank may forget it.

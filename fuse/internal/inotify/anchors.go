@@ -2,6 +2,7 @@ package inotify
 
 import (
 	"bytes"
+	"cmp"
 	"os"
 	"path"
 	"slices"
@@ -15,22 +16,38 @@ import (
 // anchorsLast is the least time for which the result of a search is used.
 const anchorsLast = 20 * time.Millisecond
 
-// Anchors are the mountpoints and working directories within a file system, in all mount namespaces. They
-// would suffer if the kernel dropped a dentry at or above them.
+// Anchors are the mountpoints, working directories and running programs within a file system, in all mount
+// namespaces. Nothing locks them, so a search only lets a replay spare more than it must.
 type Anchors struct {
 	Dev uint64
 
-	paths []string // from the root of the file system
-	until time.Time
+	mountpoints, workDirs, programs []string // from the root of the file system
+	until                           time.Time
 }
 
-// Below reports whether there is one at or below a path. A relative path may begin anywhere.
+// Below reports whether a mountpoint or a working directory is at or below a path. A relative path may begin
+// anywhere.
 func (a *Anchors) Below(dir string) bool {
+	a.refresh()
+	return anyBelow(a.mountpoints, dir) || anyBelow(a.workDirs, dir)
+}
+
+// NeedsPath reports whether a directory cannot be moved unnoticed: it is a mountpoint, or a working directory or
+// running program is at or below it.
+func (a *Anchors) NeedsPath(dir string) bool {
+	a.refresh()
+	return slices.Contains(a.mountpoints, dir) || anyBelow(a.workDirs, dir) || anyBelow(a.programs, dir)
+}
+
+func (a *Anchors) refresh() {
 	if began := time.Now(); began.After(a.until) {
 		a.search()
 		a.until = time.Now().Add(max(anchorsLast, time.Since(began)))
 	}
-	return slices.ContainsFunc(a.paths, func(anchor string) bool {
+}
+
+func anyBelow(anchors []string, dir string) bool {
+	return slices.ContainsFunc(anchors, func(anchor string) bool {
 		return within(anchor, dir) || !path.IsAbs(dir) && strings.Contains(anchor+"/", "/"+dir+"/")
 	})
 }
@@ -39,27 +56,48 @@ func within(name, dir string) bool {
 	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 }
 
-// search reads only links and tables, so no hung file system can hold it up. An error means that a process
-// has ended.
+// view is what a mount table depends on. It lists only the mounts below a process's root, and that of a kernel
+// thread is not the host's.
+type view struct {
+	namespace, root string
+	device, inode   uint64 // of the root
+}
+
+func viewOf(pid string) (v view, err error) {
+	var x unix.Statx_t
+	var rootErr error
+	v.namespace, err = os.Readlink("/proc/" + pid + "/ns/mnt")
+	v.root, rootErr = os.Readlink("/proc/" + pid + "/root")
+	err = cmp.Or(err, rootErr, unix.Statx(unix.AT_FDCWD, "/proc/"+pid+"/root", unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &x))
+	v.device, v.inode = unix.Mkdev(x.Dev_major, x.Dev_minor), x.Ino
+	return v, err
+}
+
+// search reads only links, tables and cached attributes, so no hung file system can hold it up. An error means
+// that a process has ended.
 func (a *Anchors) search() {
-	a.paths = nil
+	*a = Anchors{Dev: a.Dev}
+	read := map[view]bool{}
 	ours := map[string][]*mountinfo.Info{} // by namespace
+	pids := map[string][]string{}
 	for _, pid := range processes() {
-		namespace, err := os.Readlink("/proc/" + pid + "/ns/mnt")
+		v, err := viewOf(pid)
 		if err != nil {
 			continue
 		}
-		if _, known := ours[namespace]; !known {
-			table, err := readMounts(pid)
-			if err != nil {
-				continue
-			}
-			ours[namespace] = a.addMountpoints(table)
+		pids[v.namespace] = append(pids[v.namespace], pid)
+		if read[v] {
+			continue
 		}
-		if cwd, err := os.Readlink("/proc/" + pid + "/cwd"); err == nil {
-			for _, m := range ours[namespace] {
-				a.add(m, cwd)
-			}
+		if table, err := readMounts(pid); err == nil {
+			read[v] = true
+			ours[v.namespace] = append(ours[v.namespace], a.addMountpoints(table, v.root)...)
+		}
+	}
+	for namespace, mounts := range ours {
+		for i := 0; len(mounts) > 0 && i < len(pids[namespace]); i++ {
+			a.workDirs = appendLink(a.workDirs, mounts, "/proc/"+pids[namespace][i]+"/cwd")
+			a.programs = appendLink(a.programs, mounts, "/proc/"+pids[namespace][i]+"/exe")
 		}
 	}
 }
@@ -72,8 +110,11 @@ func readMounts(pid string) ([]*mountinfo.Info, error) {
 	return mountinfo.GetMountsFromReader(bytes.NewReader(text), nil)
 }
 
-// addMountpoints returns the mounts of the file system itself.
-func (a *Anchors) addMountpoints(table []*mountinfo.Info) (ours []*mountinfo.Info) {
+// addMountpoints returns the mounts of the file system itself. The table's paths begin at root.
+func (a *Anchors) addMountpoints(table []*mountinfo.Info, root string) (ours []*mountinfo.Info) {
+	for _, m := range table {
+		m.Mountpoint = path.Join(root, m.Mountpoint)
+	}
 	for _, m := range table {
 		if unix.Mkdev(uint32(m.Major), uint32(m.Minor)) != a.Dev {
 			continue
@@ -81,15 +122,26 @@ func (a *Anchors) addMountpoints(table []*mountinfo.Info) (ours []*mountinfo.Inf
 		ours = append(ours, m)
 		for _, child := range table {
 			if child.Parent == m.ID {
-				a.add(m, child.Mountpoint)
+				a.mountpoints = appendIn(a.mountpoints, m, child.Mountpoint)
 			}
 		}
 	}
 	return ours
 }
 
-func (a *Anchors) add(m *mountinfo.Info, name string) {
-	if within(name, m.Mountpoint) {
-		a.paths = append(a.paths, path.Join(m.Root, name[len(m.Mountpoint):]))
+func appendLink(list []string, mounts []*mountinfo.Info, link string) []string {
+	if name, err := os.Readlink(link); err == nil {
+		for _, m := range mounts {
+			list = appendIn(list, m, name)
+		}
 	}
+	return list
+}
+
+// appendIn adds a path if it lies in a mount.
+func appendIn(list []string, m *mountinfo.Info, name string) []string {
+	if !within(name, m.Mountpoint) {
+		return list
+	}
+	return append(list, path.Join(m.Root, name[len(m.Mountpoint):]))
 }

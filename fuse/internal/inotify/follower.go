@@ -1,9 +1,9 @@
 // Package inotify decides which events the inotify watches on a mount are to get for the changes of other
-// hosts. Package fuse makes the kernel raise them. See docs/internals/kernel.md.
+// hosts. Package replay makes the kernel raise them. See docs/internals/kernel.md.
 //
 //	/proc ── finder.go ──▶ follower.go ◀── changes and gaps ── client
 //	                        │      │
-//	                   memory.go   └──▶ Kernel ── anchors.go
+//	          memory.go, held.go   └──▶ Kernel ── anchors.go
 package inotify
 
 import (
@@ -32,6 +32,8 @@ const (
 
 // Client is what a Follower needs of the cluster.
 type Client interface {
+	// Changes is false for an inode in a snapshot.
+	Changes(wire.Ino) bool
 	Watch(wire.Ino, *changes.Queue)
 	Unwatch(wire.Ino, *changes.Queue)
 	Survey(ctx context.Context, ino wire.Ino, limit int) ([]changes.Entry, error)
@@ -39,14 +41,16 @@ type Client interface {
 
 // Kernel raises events. Only the goroutine of Follower.Run calls it.
 type Kernel interface {
-	// Inode returns 0 for a node that never changes.
 	Inode(node uint64) wire.Ino
 	// Path names a node for people.
 	Path(node uint64) string
+	// Replay may return ErrHeldBack.
 	Replay(at Handle, c wire.Change) error
+	// Arrive tries again to raise an arrival that was held back, and may return ErrHeldBack too.
+	Arrive(at Handle, c wire.Change) error
 	// Rename replays c, whose inode had another name in a watched directory.
 	Rename(from Handle, name string, to Handle, c wire.Change) error
-	// Rest closes what those two have left open.
+	// Rest closes what those have left open.
 	Rest()
 }
 
@@ -66,6 +70,7 @@ type Follower struct {
 	queue   *changes.Queue
 	memory  *memory
 	watches map[wire.Ino]*watch
+	held    map[watchedName]*heldArrival
 	saved   *mountstate.Inotify
 
 	followed, suspended atomic.Int64
@@ -84,7 +89,7 @@ type watch struct {
 // New returns the follower of the mount with the device number dev. state may be nil.
 func New(c Client, k Kernel, dev uint64, state *mountstate.State, log zerolog.Logger) *Follower {
 	f := &Follower{client: c, kernel: k, finder: newFinder(dev), queue: changes.NewQueue(), watches: map[wire.Ino]*watch{},
-		log: log.Sample(&zerolog.BurstSampler{Burst: 20, Period: time.Minute})}
+		held: map[watchedName]*heldArrival{}, log: log.Sample(&zerolog.BurstSampler{Burst: 20, Period: time.Minute})}
 	if state == nil {
 		f.saved, f.memory = &mountstate.Inotify{}, newMemory(nil)
 	} else {
@@ -109,8 +114,16 @@ func (f *Follower) Run(ctx context.Context) {
 	searches := make(chan search)
 	go f.finder.run(ctx, searches)
 	searched := time.Unix(0, f.saved.Searched)
+	retry := time.NewTimer(firstHeldPause)
+	defer retry.Stop()
 	for {
 		select {
+		case <-retry.C:
+			if f.retryHeld() {
+				retry.Reset(0)
+			} else {
+				retry.Reset(firstHeldPause)
+			}
 		case s := <-searches:
 			f.addWatches(ctx, s, searched)
 			if s.complete {
@@ -129,7 +142,7 @@ func (f *Follower) addWatches(ctx context.Context, s search, since time.Time) {
 	for handle := range s.handles {
 		ino := f.kernel.Inode(handle.Node)
 		switch w := f.watches[ino]; {
-		case ino == 0:
+		case !f.client.Changes(ino):
 		case w == nil:
 			f.watches[ino] = &watch{handles: []Handle{handle}, since: since}
 			f.client.Watch(ino, f.queue)
@@ -150,7 +163,7 @@ func (f *Follower) replayRecent(ctx context.Context, ino wire.Ino, handle Handle
 	}
 	defer f.kernel.Rest()
 	for _, c := range newMemory(nil).missed(ino, survey, wire.TimeOf(since.Add(-clockSlack))) {
-		err = cmp.Or(f.kernel.Replay(handle, c), err)
+		err = cmp.Or(f.replayOn(ino, handle, c), err)
 	}
 	return err
 }
@@ -202,6 +215,7 @@ func (f *Follower) handle(ctx context.Context, events []changes.Event) {
 		case e.Gap:
 			f.catchUp(ctx, e.Watched, w)
 		case e.Local: // the kernel has raised its events (IN5)
+			f.supersede(e.Watched, e.Change)
 			f.memory.note(e.Watched, e.Change)
 		case changes.IsRename(events) && f.rename(e, &events[1]):
 			events = events[1:]
@@ -212,11 +226,21 @@ func (f *Follower) handle(ctx context.Context, events []changes.Event) {
 }
 
 func (f *Follower) replay(ino wire.Ino, w *watch, c wire.Change) {
+	f.supersede(ino, c)
 	var err error
 	for _, handle := range w.handles {
-		err = errors.Join(err, f.kernel.Replay(handle, c))
+		err = errors.Join(err, f.replayOn(ino, handle, c))
 	}
 	f.replayedAs(ino, w, c, err)
+}
+
+func (f *Follower) replayOn(ino wire.Ino, handle Handle, c wire.Change) error {
+	err := f.kernel.Replay(handle, c)
+	if errors.Is(err, ErrHeldBack) {
+		f.holdBack(ino, c)
+		return nil
+	}
+	return err
 }
 
 // replayedAs leaves a change that has failed to the next survey.
@@ -239,6 +263,8 @@ func (f *Follower) rename(from, to *changes.Event) bool {
 	if f.kernel.Rename(source.handles[0], from.Change.Name, target.handles[0], to.Change) != nil {
 		return false
 	}
+	f.supersede(from.Watched, from.Change)
+	f.supersede(to.Watched, to.Change)
 	f.replayedAs(from.Watched, source, from.Change, nil)
 	f.replayedAs(to.Watched, target, to.Change, nil)
 	return true

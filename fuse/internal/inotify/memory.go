@@ -161,6 +161,8 @@ func kindsByTime(e changes.Entry, since wire.Time, namesChanged bool) wire.Chang
 	switch {
 	case !since.Before(e.Attr.Ctime):
 		return 0
+	case e.ChangedHere && (e.MadeHere || !since.Before(e.Attr.Btime) || e.Name == ""):
+		return 0 // the kernel has reported that, or it has preceded the watch (IN5)
 	case e.Name != "" && since.Before(e.Attr.Btime):
 		return wire.ChangeCreated | contents
 	case e.Name != "" && namesChanged && !since.Before(e.Attr.Mtime):

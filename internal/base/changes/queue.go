@@ -104,5 +104,8 @@ type Entry struct {
 	Name    string
 	Ino     wire.Ino
 	Attr    wire.Attr
-	Writing bool // another host seems to have it open for writing
+	Writing bool // some host may have it open for writing
+
+	ChangedHere bool // its last change was made through this client
+	MadeHere    bool
 }

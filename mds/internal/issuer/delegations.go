@@ -53,7 +53,8 @@ func (d *Delegations) Grant(dir *cache.Inode, s *sessions.Session) bool {
 func (d *Delegations) ImplyRelease(in *cache.Inode, s *sessions.Session) {
 	if rec := in.Caps.Get(s.ID()); rec != nil && rec.Issued&wire.TruncateCaps != 0 {
 		retained := rec.Issued &^ wire.TruncateCaps
-		d.caps.OnUpdate(s, &wire.CapUpdate{Ino: in.Ino(), CapID: rec.ID, Mseq: rec.Mseq, Seq: rec.Seq, Retained: retained, Wanted: rec.Wanted})
+		d.caps.OnUpdate(s, &wire.CapUpdate{Ino: in.Ino(), CapID: rec.ID, Mseq: rec.Mseq, Seq: rec.Seq, Retained: retained, Wanted: rec.Wanted,
+			Writer: rec.Writer})
 	}
 }
 

@@ -196,6 +196,7 @@ func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 	if in.IsReg() {
 		showLayout(s, v, st)
 		st.ContentVersion = c.contentVersion(in, s, st.Cap)
+		st.WrittenElsewhere = c.writtenElsewhere(in, s)
 		st.HeldElsewhere = v.Nlink == 0 && in.Caps.Len() > 1 // one is that of s
 	}
 	st.HasACL = v.HasACL()

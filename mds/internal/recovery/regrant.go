@@ -25,7 +25,7 @@ type regrants struct {
 // mayDefer reports whether c is an idle cap on a file, beyond the first batch. The initial lock
 // states allow such a cap, so they need no evaluation either.
 func (r *Recovery) mayDefer(in *cache.Inode, c wire.ReconnectCap) bool {
-	if c.Issued&^issuer.IdleCaps != 0 || c.Wanted != 0 || c.Region != nil || in.IsDir() || in.IsStray() {
+	if c.Issued&^issuer.IdleCaps != 0 || c.Wanted != 0 || c.Writer || c.Region != nil || in.IsDir() || in.IsStray() {
 		return false
 	}
 	r.regrants.idle++

@@ -35,6 +35,7 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 		r.Sessions.Distrust(s, "what it says it holds others hold")
 		return false
 	}
+	rec.Writer = c.Writer
 	rec.Wanted = c.Wanted & issuer.Issuable(in)
 	if !r.Access.MayWrite(s, in) {
 		rec.Wanted &^= confine.WriteCaps

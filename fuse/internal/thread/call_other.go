@@ -1,0 +1,7 @@
+//go:build !amd64
+
+package thread
+
+var oldWalks []int
+
+var oldChowns []int
