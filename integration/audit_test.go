@@ -4,12 +4,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
@@ -95,6 +99,48 @@ func TestAuditSaysWhoChangedAPath(t *testing.T) {
 	sh(t, admin, "rmdir p/far; sync p")
 	if lines, _ = auditOf(t, c, m+"/p/far"); lines[len(lines)-1].Detail != "off" || lines[len(lines)-2].Action != "delete" {
 		t.Errorf("the records are %+v", lines)
+	}
+	c.Must("fsck")
+}
+
+func TestAuditNamesTheUserOfAFileServerAndFollowsRenames(t *testing.T) {
+	c := snapCluster(t, oneOSD, harness.Secure())
+	admin := c.Mount()
+	mkdirsForAll(t, admin, "p", "p/draft", "p/draft/deep", "other")
+	says(t, c, []string{"no directory"}, "audit", "ls")
+	for _, dir := range []string{"/p", "/other"} {
+		c.Must("audit", "on", admin+dir)
+	}
+	c.Must("audit", "off", admin+"/other")
+	sh(t, admin, "cd p/draft/deep; touch 3001 3002 grown; echo data >cut; chmod 666 cut; sync cut; mkdir ../.snap/old")
+	served := c.Mount("-o", "allow_other", "--conf", createKey(c, "gateway", "--path", "/p")) + "/draft/deep/"
+
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // it ends with this goroutine
+		done <- errors.Join(unix.Setfsuid(3001), os.Remove(served+"3001"), unix.Setfsuid(3002), os.Remove(served+"3002"),
+			unix.Setfsuid(3003), os.WriteFile(served+"cut", nil, 0))
+	}()
+	must(t, <-done)
+	sh(t, admin, "truncate -s 9 p/draft/deep/grown; rmdir p/draft/.snap/old; mv p/draft p/final; mv p q; sync q")
+
+	summary := func(args ...string) (got []string) {
+		lines, _ := auditOf(t, c, append(args, admin+"/q/final")...)
+		for _, l := range lines {
+			got = append(got, strings.TrimSpace(fmt.Sprint(l.UID, " ", l.Action, " ", l.Path, " ", l.Detail)))
+		}
+		return got
+	}
+	want := []string{"0 audit /p on", "0 chmod /p/draft/deep/cut 0666", "3001 delete /p/draft/deep/3001", "3002 delete /p/draft/deep/3002",
+		"3003 truncate /p/draft/deep/cut 0", "0 rmsnap /p/draft old", "0 rename /p/draft", "0 rename /p"}
+	if got := summary(); !slices.Equal(got, want) {
+		t.Errorf("the records are %q, want %q", got, want)
+	}
+	if got := summary("--user", "3002"); !slices.Equal(got, want[3:4]) {
+		t.Errorf("the records of one user are %q", got)
+	}
+	if roots := c.Must("audit", "ls"); roots != "/q\n" {
+		t.Errorf("the audited trees are %q", roots)
 	}
 	c.Must("fsck")
 }

@@ -20,6 +20,9 @@ func (r *Rank) initChanges() {
 	r.audit = audit.NewRecorder(log, r.requests, &r.replicas.Ancestors)
 	r.txns.Audited = r.audit.Covers
 	r.recovery.ReplayAudit = r.audit.Replay
+	if r.snaps.admin != nil {
+		r.snaps.admin.BeforeDeleting = r.audit.BeforeDeleting
+	}
 }
 
 func (r *Rank) noteChanges(e *update.Entry) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/audit"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/internal/base/accounts"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
@@ -18,18 +19,16 @@ func auditCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "audit", Short: "Record and show who deletes, renames and changes permissions",
 		Long: "These commands need an admin key. Paths lie in a mount, unless --direct is given."}
 	cmd.AddCommand(
-		auditSwitchCmd("on DIR", "Record deletions, renames and permission changes in a tree", auditlog.On),
+		auditSwitchCmd("on DIR", "Record deletions, truncations, renames and permission changes", auditlog.On),
 		auditSwitchCmd("off DIR", "Stop recording; the records stay", auditlog.Off),
-		auditShowCmd())
+		auditListCmd(), auditShowCmd())
 	return cmd
 }
 
-// withAuditTarget completes a command whose argument is a path.
-func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) error) *cobra.Command {
+// withAuditCluster completes a command that needs a connection.
+func withAuditCluster(cmd *cobra.Command, run func(cluster *audit.Cluster, args []string) error) *cobra.Command {
 	var f confFlags
 	f.add(cmd)
-	direct := cmd.Flags().Bool("direct", false, "the path is one in the file system, not on a mount")
-	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		env, err := f.tool()
 		if err != nil {
@@ -44,13 +43,42 @@ func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) 
 			defer cancel()
 			err = errors.Join(err, cluster.Close(ctx))
 		}()
+		return run(cluster, args)
+	}
+	return cmd
+}
+
+// withAuditTarget completes a command whose argument is a path.
+func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) error) *cobra.Command {
+	direct := cmd.Flags().Bool("direct", false, "the path is one in the file system, not on a mount")
+	cmd.Args = cobra.ExactArgs(1)
+	return withAuditCluster(cmd, func(cluster *audit.Cluster, args []string) error {
 		target, err := cluster.Resolve(cmd.Context(), args[0], *direct)
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}
 		return run(cluster, target)
-	}
-	return cmd
+	})
+}
+
+func auditListCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "ls", Short: "List the audited trees", Args: cobra.NoArgs}
+	asJSON := cmd.Flags().Bool("json", false, "print JSON")
+	return withAuditCluster(cmd, func(cluster *audit.Cluster, _ []string) error {
+		roots, incomplete := cluster.Roots(cmd.Context())
+		if *asJSON {
+			return errors.Join(printJSON(cmd, roots), incomplete)
+		}
+		for _, root := range roots {
+			if _, err := printable.Fprintf(cmd.OutOrStdout(), "%s\n", root.Path); err != nil {
+				return err
+			}
+		}
+		if len(roots) == 0 && incomplete == nil {
+			cmd.PrintErrln("no directory is audited")
+		}
+		return incomplete
+	})
 }
 
 var auditStates = map[string]string{
@@ -77,16 +105,25 @@ func auditSwitchCmd(use, short, value string) *cobra.Command {
 func auditShowCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "show PATH", Short: "Show who has deleted, renamed or changed a path",
 		Long: `Shows the records of PATH and of all that is below it, and the renames and deletions of the
-directories above it, oldest first. PATH need not exist. The records have paths within the file system.
+directories above it, oldest first. PATH need not exist, and is followed back through renames. The records
+have the paths of their time, within the file system.
 Standard error says which records the log has dropped. Times are written as for capstan events.`}
 	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each record")
 	since := cmd.Flags().String("since", "", "show records from this `time` on")
+	user := cmd.Flags().String("user", "", "show only the records of this `user`, by name or number")
 	return withAuditTarget(cmd, func(cluster *audit.Cluster, target audit.Target) (err error) {
 		report := audit.Report{Target: target, JSON: *asJSON, Out: cmd.OutOrStdout(), Note: func(text string) { cmd.PrintErrln(text) }}
 		if *since != "" {
 			if report.Since, err = inspect.ParseTime(*since, time.Now()); err != nil {
 				return fmt.Errorf("--since: %w", err)
 			}
+		}
+		if cmd.Flags().Changed("user") {
+			uid, err := accounts.Users().ID(*user)
+			if err != nil {
+				return fmt.Errorf("--user: %w", err)
+			}
+			report.UID = &uid
 		}
 		return report.Print(cmd.Context(), cluster)
 	})

@@ -21,7 +21,7 @@ const (
 	Inherited = "inherited"
 )
 
-// Marker is an empty object that exists once any directory has been audited.
+// Marker is an object that exists once any directory has been audited. Its omap lists them.
 const Marker = "audit"
 
 // HeadObject names the object with a rank's Head.
@@ -84,6 +84,9 @@ const (
 	SetACL   = "setfacl"
 	SetFlags = "chattr"
 	Switch   = "audit"
+	Truncate = "truncate"
+	// DeleteSnapshot has the snapshot's root as its place, and its name as the detail.
+	DeleteSnapshot = "rmsnap"
 )
 
 // Append adds a record, with its length before it.

@@ -1,4 +1,4 @@
-// Package audit records who deletes, renames and changes permissions in audited trees.
+// Package audit records who deletes, truncates, renames and changes permissions in audited trees.
 //
 // A record is part of its change's journal entry (recorder.go), and is then copied to the log's objects
 // (log.go). Until that has happened, every segment head repeats it. So a durable change has its record,
@@ -67,24 +67,48 @@ func (a *Recorder) Note(e *update.Entry) {
 	audited := wire.AuditedNo
 	switch {
 	case r.Action == "":
+	case r.Action == auditlog.Truncate && !e.Shortens:
 	case e.Edited != nil:
 		audited = a.describeEdit(&r, e.Edited)
 	case len(e.Events) > 0:
 		audited = a.describeNames(&r, e)
 	}
+	if audited != wire.AuditedNo {
+		e.Parts = append(e.Parts, a.addFor(m, e.Session, r, audited))
+	}
+}
+
+// BeforeDeleting records that a client deletes a snapshot, and calls next once that is durable. The table of
+// snapshots is not in the journal, so after a failover the record may stand without its deletion, or twice.
+func (a *Recorder) BeforeDeleting(q *request.Request, row *wire.Snapshot, next func()) {
+	root := a.p.Cache.Inode(row.Root)
+	audited := a.Covers(root)
 	if audited == wire.AuditedNo {
+		next()
 		return
 	}
+	r := auditlog.Record{Action: auditlog.DeleteSnapshot, Detail: row.Name, Time: a.p.Env.Wall, UID: q.UID, PID: q.PID,
+		Ino: row.Root, At: auditlog.Place{Path: row.Path}}
+	if root != nil && !root.IsStub() {
+		r.At.Path = a.ancestors.Path(root)
+	}
+	e := a.p.Updates.BeginUnstamped()
+	e.Parts = append(e.Parts, a.addFor(q.Request, q.Session.ID(), r, audited))
+	a.journal.WhenDurable(a.p.Updates.Submit(e), next)
+}
+
+// addFor completes the record of a request, and returns its row for the journal.
+func (a *Recorder) addFor(m *wire.Request, session uint64, r auditlog.Record, audited wire.Audited) record.Transaction {
 	r.Uncertain = audited == wire.AuditedPerhaps
 	r.Job = m.Job[:min(len(m.Job), wire.MaxJobBytes)]
-	if s := a.p.Sessions.Get(e.Session); s != nil {
+	if s := a.p.Sessions.Get(session); s != nil {
 		host := s.Mount()
 		r.Host = host[:min(len(host), maxHostBytes)]
 		if s.Key != nil {
 			r.Key = s.Key.Name
 		}
 	}
-	e.Parts = append(e.Parts, a.add(r))
+	return a.add(r)
 }
 
 func actionOf(m *wire.Request) string {
@@ -100,6 +124,8 @@ func actionOf(m *wire.Request) string {
 		return auditlog.Chown
 	case m.Op == wire.OpSetattr && m.Set&wire.SetMode != 0:
 		return auditlog.Chmod
+	case m.Op == wire.OpSetattr && m.Set&wire.SetSize != 0:
+		return auditlog.Truncate
 	case setsXattr && m.InodeFlags != nil:
 		return auditlog.SetFlags
 	case setsXattr && xattr.IsACL(m.Xname):
@@ -188,6 +214,8 @@ func detail(action string, in *cache.Inode) string {
 		return "on"
 	case action == auditlog.Switch:
 		return "off"
+	case action == auditlog.Truncate:
+		return fmt.Sprint(v.Size)
 	case action == auditlog.Chown:
 		return fmt.Sprintf("%d:%d", v.UID, v.GID)
 	case action == auditlog.SetFlags:

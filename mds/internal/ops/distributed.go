@@ -5,6 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
+	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -48,8 +49,10 @@ func (s *Server) gatherRstats(q *request.Request) errno.Code {
 }
 
 // CommitAttrs journals the changed attributes of q.In.
-func (s *Server) CommitAttrs(q *request.Request) {
-	in, ent := q.In, s.Updates.Begin()
+func (s *Server) CommitAttrs(q *request.Request) { s.commitAttrs(q, s.Updates.Begin()) }
+
+func (s *Server) commitAttrs(q *request.Request, ent *update.Entry) {
+	in := q.In
 	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, s.Env.Wall)
 	ent.AddEdit(in)
 	if in.IsDir() && q.Op == wire.OpSetattr {

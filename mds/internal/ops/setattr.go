@@ -75,10 +75,13 @@ func (s setattr) Apply(q *request.Request) errno.Code {
 		return errno.EAGAIN
 	}
 	s.Stats.Reassign(in, func() { setOwnerAndMode(q, &in.Rec) })
+	oldSize := in.Rec.Size
 	shrinks := q.Set&wire.SetSize != 0 && s.setSize(in, q.Attr.Size)
 	in.Rec.Sparse = in.Rec.Sparse || q.Set&wire.SetSparse != 0
 	s.setTimes(q, in)
-	s.CommitAttrs(q)
+	ent := s.Updates.Begin()
+	ent.Shortens = in.Rec.Size < oldSize
+	s.commitAttrs(q, ent)
 	if q.Set&wire.SetSize != 0 {
 		s.Caps.Truncated(in)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/holds"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/mds/internal/snaptrim"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -41,6 +42,8 @@ type Manager struct {
 	// Report adds an event to the cluster's log.
 	Report   func(text string)
 	RootOnly bool // may take snapshots
+	// BeforeDeleting lets the audit record a client's deletion, and then calls next.
+	BeforeDeleting func(q *request.Request, row *wire.Snapshot, next func())
 
 	survey   *surveyor
 	accounts *accountant

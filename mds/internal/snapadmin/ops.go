@@ -96,7 +96,8 @@ func (m *Manager) remove(q *request.Request, done reply) {
 	case !mayDelete(callerOf(q), row.Taker()):
 		done(errno.EPERM, wire.SnapReply{Reason: "root has protected the snapshot"})
 	default:
-		m.delete(row.ID, q.Session.ID(), succeed)
+		id, session := row.ID, q.Session.ID()
+		m.BeforeDeleting(q, row, func() { m.delete(id, session, succeed) })
 	}
 }
 

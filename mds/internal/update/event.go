@@ -21,6 +21,8 @@ type Cause struct {
 	Author  uint64        // the client of another rank's transaction
 	Events  []Event       // the source of a rename comes first
 
+	Shortens bool // a truncation makes the edited file smaller
+
 	// Of a rename:
 	Replaced wire.Ino
 	// RemoteDir is the directory of its new name, if another rank has that.

@@ -1,4 +1,4 @@
-// Package audit is `capstan audit`. It turns the audit of a tree on and off (cluster.go), reads the logs of
+// Package audit is `capstan audit`. It turns the audit of a tree on and off (cluster.go, roots.go), reads the logs of
 // the ranks (reader.go), and prints the records of a path (target.go, report.go).
 package audit
 
@@ -64,8 +64,8 @@ func (c *Cluster) caller(ctx context.Context) *client.Caller {
 		Cancel: ctx.Done()}
 }
 
-// do runs one operation on an object of the log, and returns its data.
-func (c *Cluster) do(ctx context.Context, object string, op wire.ObjOp) ([]byte, error) {
+// do runs one operation on an object of the log, and returns its result.
+func (c *Cluster) do(ctx context.Context, object string, op wire.ObjOp) (wire.ObjResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, Patience)
 	defer cancel()
 	id := wire.ObjectID{Pool: c.mons.FSMap().MetaPool, Name: object}
@@ -74,12 +74,12 @@ func (c *Cluster) do(ctx context.Context, object string, op wire.ObjOp) ([]byte,
 		err = syscall.Errno(result.Errno)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%v the object %s: %w", op.Kind, object, err)
+		return wire.ObjResult{}, fmt.Errorf("%v the object %s: %w", op.Kind, object, err)
 	}
 	if len(result.Ops) == 0 {
-		return nil, nil
+		return wire.ObjResult{}, nil
 	}
-	return result.Ops[0].Data, nil
+	return result.Ops[0], nil
 }
 
 // Set durably gives a directory a value of auditlog.Xattr, and returns what that reads as afterwards.
@@ -88,7 +88,7 @@ func (c *Cluster) Set(ctx context.Context, dir Target, value string) (string, er
 		return "", syscall.ENOENT
 	}
 	if value == auditlog.On {
-		if err := c.prepare(ctx); err != nil {
+		if err := c.prepare(ctx, dir.ino); err != nil {
 			return "", err
 		}
 	}
@@ -97,10 +97,14 @@ func (c *Cluster) Set(ctx context.Context, dir Target, value string) (string, er
 		return "", err
 	}
 	state, err := fs.Getxattr(c.caller(ctx), dir.ino, auditlog.Xattr)
-	return string(state), errors.Join(err, fs.Sync(ctx))
+	err = errors.Join(err, fs.Sync(ctx))
+	if err == nil && value == auditlog.Off {
+		err = c.removeRoot(ctx, dir.ino)
+	}
+	return string(state), err
 }
 
-func (c *Cluster) prepare(ctx context.Context) error {
+func (c *Cluster) prepare(ctx context.Context, dir wire.Ino) error {
 	daemons := map[string]bool{}
 	for _, name := range c.admin.Names("mds.") {
 		daemons[name] = true
@@ -110,6 +114,5 @@ func (c *Cluster) prepare(ctx context.Context) error {
 			return fmt.Errorf("%s is older than version 0.5.0, and would record nothing: upgrade it first", v.Name)
 		}
 	}
-	_, err := c.do(ctx, auditlog.Marker, wire.ObjOp{Kind: wire.ObjCreate})
-	return err
+	return c.addRoot(ctx, dir)
 }

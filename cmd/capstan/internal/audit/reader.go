@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"syscall"
 	"time"
 
@@ -46,11 +48,34 @@ type reader struct {
 	err    error
 }
 
+// readers returns one for each rank that has ever run.
+func (c *Cluster) readers(ctx context.Context, lost func(loss)) (all []*reader) {
+	ranks := c.mons.FSMap().Ranks
+	for _, rank := range slices.Sorted(maps.Keys(ranks)) {
+		if ranks[rank].Created {
+			all = append(all, c.newReader(ctx, rank, lost))
+		}
+	}
+	return all
+}
+
+// scan visits all records that it can read, one rank after the other.
+func (c *Cluster) scan(ctx context.Context, visit func(*auditlog.Record)) (err error) {
+	for _, r := range c.readers(ctx, func(loss) {}) {
+		for r.next() {
+			visit(&r.record)
+		}
+		err = errors.Join(err, r.err)
+	}
+	return err
+}
+
 // newReader asks for the backlog first, so that no record moves to the objects unseen.
 func (c *Cluster) newReader(ctx context.Context, rank wire.Rank, lost func(loss)) *reader {
 	r := &reader{rank: rank, lost: lost}
 	r.read = func(object string, length uint64) ([]byte, error) {
-		return c.do(ctx, object, wire.ObjOp{Kind: wire.ObjRead, Len: length})
+		result, err := c.do(ctx, object, wire.ObjOp{Kind: wire.ObjRead, Len: length})
+		return result.Data, err
 	}
 	if fs := c.mons.FSMap(); fs.Wanted(rank) || fs.Ranks[rank].State != clustermap.RankStopped {
 		answer, err := c.admin.CallRank(ctx, int(rank), "audit-backlog")

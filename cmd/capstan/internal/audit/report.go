@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -26,6 +25,7 @@ const rowsAtOnce = 4096
 type Report struct {
 	Target Target
 	Since  time.Time
+	UID    *uint32 // nil: of all users
 	JSON   bool
 	Out    io.Writer
 	Note   func(string)
@@ -58,13 +58,13 @@ type line struct {
 func (p *Report) Print(ctx context.Context, c *Cluster) error {
 	p.table = tabwriter.NewWriter(p.Out, 0, 8, 2, ' ', 0)
 	p.users = accounts.Users()
-	var all, open []*reader
-	for _, rank := range slices.Sorted(maps.Keys(c.mons.FSMap().Ranks)) {
-		if !c.mons.FSMap().Ranks[rank].Created {
-			continue
-		}
-		r := c.newReader(ctx, rank, p.noteLoss)
-		all = append(all, r)
+	var scanErr error
+	if !p.Target.followRenames(p.Since, func(visit func(*auditlog.Record)) { scanErr = cmp.Or(scanErr, c.scan(ctx, visit)) }) {
+		scanErr = fmt.Errorf("records from before the last %d renames of the path are left out: ask for its path of that time", maxFormerPaths)
+	}
+	var open []*reader
+	all := c.readers(ctx, p.noteLoss)
+	for _, r := range all {
 		if p.advance(r) {
 			open = append(open, r)
 		}
@@ -88,7 +88,7 @@ func (p *Report) Print(ctx context.Context, c *Cluster) error {
 	for _, r := range all {
 		err = errors.Join(err, r.err)
 	}
-	return err
+	return cmp.Or(err, scanErr)
 }
 
 func (p *Report) noteLoss(l loss) {
@@ -100,7 +100,8 @@ func (p *Report) noteLoss(l loss) {
 // advance moves a reader to its next record that is to be printed.
 func (p *Report) advance(r *reader) bool {
 	for r.next() {
-		if !timeOf(&r.record).Before(p.Since) && p.Target.concerns(&r.record) {
+		ofUser := p.UID == nil || *p.UID == r.record.UID
+		if ofUser && !timeOf(&r.record).Before(p.Since) && p.Target.concerns(&r.record) {
 			return true
 		}
 	}

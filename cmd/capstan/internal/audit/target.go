@@ -27,6 +27,8 @@ type Target struct {
 	// find records from before dir was renamed.
 	dir  wire.Ino
 	name string
+
+	former []formerPath
 }
 
 // Resolve takes a path on a mount or, with direct, in the file system.
@@ -132,10 +134,13 @@ func (t *Target) concerns(r *auditlog.Record) bool {
 	if t.ino != 0 && r.Ino == t.ino {
 		return true
 	}
-	affectsTree := r.To.Path != "" || r.Action == auditlog.Delete || r.Action == auditlog.Switch
+	affectsTree := r.To.Path != "" || r.Action == auditlog.Delete || r.Action == auditlog.Switch ||
+		r.Action == auditlog.DeleteSnapshot
+	paths := []string{t.Path, t.pathAt(timeOf(r))}
 	return slices.ContainsFunc([]auditlog.Place{r.At, r.To}, func(p auditlog.Place) bool {
 		inDir := p.Dir == t.dir && (t.name == "" || t.name == path.Base(p.Path))
-		return p.Path != "" && (inDir || within(p.Path, t.Path) || affectsTree && within(t.Path, p.Path))
+		overlaps := func(name string) bool { return within(p.Path, name) || affectsTree && within(name, p.Path) }
+		return p.Path != "" && (inDir || slices.ContainsFunc(paths, overlaps))
 	})
 }
 
