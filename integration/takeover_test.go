@@ -260,6 +260,20 @@ func TestTakeoverKeepsEverything(t *testing.T) {
 	s.underLoad(t, s.takeOver, false)
 }
 
+// A successor that kept the descriptor would wait for itself when it starts its helpers. Before Linux 5.11 one
+// system call cannot prevent that.
+func TestTakeoverBesideAFileOfTheCaller(t *testing.T) {
+	c := harness.Up(t, oneOSD)
+	m := c.Mount("-o", "restart")
+	before := mountPID(t, c, m)
+	sh(t, m, `exec 7>>log; echo begun >&7; cd /; "$1" mount --takeover "$2"; echo ended >&7`, harness.Binary(t), m)
+	expectPrefix(t, m+"/log", "begun\nended\n")
+	after := mountPID(t, c, m)
+	if open := sh(t, "/", `ls -l /proc/$1/fd/`, fmt.Sprint(after)); after == before || strings.Contains(open, m+"/log") {
+		t.Errorf("process %d follows %d, and has open:\n%s", after, before, open)
+	}
+}
+
 // This build takes over a mount of a release, whose daemons still run that version.
 func TestReleasedMountIsTakenOver(t *testing.T) {
 	for _, version := range harness.Releases[1:] { // 0.1.0 has no takeover
