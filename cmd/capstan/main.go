@@ -89,7 +89,7 @@ func root() *cobra.Command {
 		fs, authCmd(), encryptionCmd(), csiCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), eventsCmd(), auditCmd(), dfCmd(), topCmd(), dashboardCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), damageCmd(), lockcertCmd(), benchCmd())
-	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), manPagesCmd(), kubeCmd())
+	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), finishMountsCmd(), manPagesCmd(), kubeCmd())
 	answerVersionFlag(cmd)
 	explainArgs(cmd)
 	setUpHelp(cmd)

@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/base/lean"
+	"github.com/capstan-fs/capstan/internal/base/logs"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
@@ -125,6 +126,7 @@ func mountSpec(f *confFlags, mnt string, o mount.Options) (mount.Spec, error) {
 }
 
 func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard.Inheritance) error {
+	logs.CopyWarningsToJournal()
 	log, err := connect.Logger(c.LogLevel, os.Stderr)
 	if err != nil {
 		return err
@@ -146,7 +148,7 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 	if err != nil {
 		return err
 	}
-	if err := localmount.MarkNetwork(ctx, mnt); err != nil {
+	if err := errors.Join(localmount.MarkNetwork(ctx, mnt), localmount.PrepareShutdown(ctx)); err != nil {
 		log.Warn().Err(err).Msg("at shutdown, systemd may stop the network before it unmounts")
 	}
 	dev.LogSeededBugs(log, c)

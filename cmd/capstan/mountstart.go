@@ -53,12 +53,16 @@ func spawnMount(ctx context.Context, spec mount.Spec, warn func(string)) error {
 }
 
 // spawnSuccessor starts the process of a takeover. Ctrl-C must not reach it, or it would unmount.
-func spawnSuccessor(spec mount.Spec) error {
+func spawnSuccessor(ctx context.Context, spec mount.Spec, warn func(string)) error {
 	args, err := mountArgs(&spec, "--takeover")
 	if err != nil {
 		return err
 	}
-	pid, _, err := proc.Spawn(spec.Log, mountLimit, args...)
+	scope, err := localmount.OwnScope(ctx)
+	if err != nil {
+		warn(fmt.Sprintf("systemd may end the mount together with this job or login: %v", err))
+	}
+	pid, err := proc.SpawnThrough(scope, spec.Log, mountLimit, args...)
 	return stopIfLate(pid, err)
 }
 

@@ -49,7 +49,7 @@ func takeOver(cmd *cobra.Command, f *confFlags, dir string, o mount.Options, for
 		return err
 	}
 	if !foreground {
-		return spawnSuccessor(spec)
+		return spawnSuccessor(cmd.Context(), spec, func(note string) { cmd.PrintErrln("warning:", note) })
 	}
 	if mount.SameMount(dir, old.Mountpoint) { // dir may be a bind mount of a subdirectory
 		spec.Mountpoint = old.Mountpoint

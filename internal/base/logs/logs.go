@@ -27,8 +27,13 @@ func New(level string, w io.Writer) (zerolog.Logger, error) {
 
 // formatOf returns what turns JSON lines into the format for f.
 func formatOf(f *os.File) func(io.Writer) io.Writer {
-	if fi, err := f.Stat(); err == nil && fi.Mode()&os.ModeCharDevice != 0 {
+	switch fi, err := f.Stat(); {
+	case err == nil && fi.Mode()&os.ModeCharDevice != 0:
 		return console
+	case isJournal(f):
+		return func(w io.Writer) io.Writer { return prefixed{w} }
+	case copiesWarnings.Load():
+		return func(w io.Writer) io.Writer { return warningsToJournal{w} }
 	}
 	return func(w io.Writer) io.Writer { return w }
 }

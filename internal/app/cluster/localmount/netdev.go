@@ -5,15 +5,13 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"time"
 )
 
 // MarkNetwork tells systemd that the mount at dir needs the network, so that a shutdown unmounts it
 // before the network and a local server stop. Once a file system is mounted, systemd looks for _netdev
 // in the table of mount(8) instead of fstab, and mount(8) leaves that entry to its helpers.
 func MarkNetwork(ctx context.Context, dir string) error {
-	if _, err := os.Stat("/run/systemd/system"); err != nil || os.Geteuid() != 0 {
+	if !rootUnderSystemd() {
 		return nil
 	}
 	m, err := At(dir)
@@ -24,16 +22,7 @@ func MarkNetwork(ctx context.Context, dir string) error {
 	if bytes.Contains(table, fmt.Appendf(nil, "SRC=%s TARGET=%s ROOT=/ OPTS=_netdev", m.Source, m.Point)) {
 		return nil
 	}
-	program, err := exec.LookPath("mount")
-	if err != nil {
-		program = "/bin/mount" // a helper may get no PATH
-	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, program, "--fake", "--internal-only", "--no-canonicalize",
-		"-t", m.Type, "-o", "_netdev", "--source", m.Source, "--target", m.Point).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("mount --fake: %w: %s", err, bytes.TrimSpace(out))
-	}
-	return nil
+	_, err = runProgram(ctx, "mount", "--fake", "--internal-only", "--no-canonicalize",
+		"-t", m.Type, "-o", "_netdev", "--source", m.Source, "--target", m.Point)
+	return err
 }

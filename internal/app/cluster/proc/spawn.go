@@ -2,11 +2,11 @@ package proc
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"os/exec"
 	"slices"
@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/inherited"
 )
 
 // readyEnv names the descriptor on which a child tells its parent how its start went: one
@@ -55,17 +57,23 @@ var ErrNotReady = errors.New("not ready")
 // Spawn starts this program with args in a session of its own, its output going to logPath,
 // and waits until it is ready.
 func Spawn(logPath string, wait time.Duration, args ...string) (pid int, addr string, err error) {
-	return spawn(context.Background(), logPath, wait, true, args)
+	return spawn(context.Background(), nil, logPath, wait, true, args)
+}
+
+// SpawnThrough is Spawn behind the words of a command that executes the rest of its arguments.
+func SpawnThrough(wrapper []string, logPath string, wait time.Duration, args ...string) (pid int, err error) {
+	pid, _, err = spawn(context.Background(), wrapper, logPath, wait, true, args)
+	return pid, err
 }
 
 // SpawnAttached is Spawn for a child that stays in our process group until it is ready. autofs lets
 // only that group use a mountpoint that is being mounted. A wait of 0 has no limit but ctx.
 func SpawnAttached(ctx context.Context, logPath string, wait time.Duration, args ...string) (pid int, err error) {
-	pid, _, err = spawn(ctx, logPath, wait, false, args)
+	pid, _, err = spawn(ctx, nil, logPath, wait, false, args)
 	return pid, err
 }
 
-func spawn(ctx context.Context, logPath string, wait time.Duration, setsid bool, args []string) (pid int, addr string, err error) {
+func spawn(ctx context.Context, wrapper []string, logPath string, wait time.Duration, setsid bool, args []string) (pid int, addr string, err error) {
 	exe, err := os.Executable()
 	if err != nil {
 		return 0, "", err
@@ -80,14 +88,13 @@ func spawn(ctx context.Context, logPath string, wait time.Duration, setsid bool,
 		return 0, "", err
 	}
 	defer func() { _ = r.Close() }()
-	cmd := exec.Command(exe, args...)
+	words := slices.Concat(wrapper, []string{exe}, args)
+	cmd := exec.Command(words[0], words[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{w} // descriptor 3
 	cmd.Env = append(os.Environ(), readyEnv+"=3")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: setsid}
-	// Do not pass on inherited descriptors: the reader of such a pipe would see no EOF until the
-	// daemon exits.
-	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
+	cmd.Err = cmp.Or(cmd.Err, inherited.CloseOnExec())
 	err = cmd.Start()
 	_ = w.Close()
 	if err != nil {
