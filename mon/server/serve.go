@@ -87,7 +87,7 @@ func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 		tid := f.Tid
 		h.d.loop(func() { _ = c.SendNow(tid, h.d.admit(m)) })
 	case *wire.MonCommand:
-		if reply := answerTime(m); reply != nil && h.d.leader != nil {
+		if reply := answerTime(m); reply != nil {
 			_ = c.Send(f.Tid, reply)
 			break
 		}

@@ -36,6 +36,7 @@ type Session struct {
 	ReadOnly bool   // by its key
 	RootPath string // where its root lies in the file system
 
+	env    *connect.Env
 	mons   *monc.Client
 	caller client.Caller
 	root   *Node
@@ -67,7 +68,7 @@ func connectWith(ctx context.Context, e *connect.Env, name, subdir string, idleI
 	if err != nil {
 		return nil, err
 	}
-	s := &Session{RootPath: "/" + strings.TrimLeft(subdir, "/"), Umask: processUmask(), ReadOnly: key != nil && key.ReadOnly}
+	s := &Session{env: e, RootPath: "/" + strings.TrimLeft(subdir, "/"), Umask: processUmask(), ReadOnly: key != nil && key.ReadOnly}
 	if err := s.adoptCreds(key != nil && key.RootSquash); err != nil {
 		return nil, err
 	}

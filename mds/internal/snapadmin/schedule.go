@@ -3,6 +3,7 @@ package snapadmin
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ type scheduler struct {
 	due        agenda.Agenda[wire.Ino]
 	dueAt      map[wire.Ino]int64 // other entries of due are outdated
 	scheduleAt timer.Timer
+	lastSecond int64                // of the wall clock
 	failures   map[wire.Ino]Failure // of the schedules whose last attempt has failed
 }
 
@@ -74,6 +76,12 @@ func (m *Manager) plan(root wire.Ino, second int64) {
 
 func (m *Manager) runSchedules() {
 	now := m.Env.Wall
+	if now.Sec < m.lastSecond-1 { // the clock was set back, so the plans may lie far ahead
+		for _, root := range slices.Sorted(maps.Keys(m.dueAt)) {
+			m.plan(root, now.Sec)
+		}
+	}
+	m.lastSecond = now.Sec
 	for turn := m.Env.Turn(); m.due.Next() <= now.Sec && turn.Next(); {
 		if at, root := m.due.Take(); m.dueAt[root] == at {
 			delete(m.dueAt, root)
@@ -95,7 +103,7 @@ func (m *Manager) takeScheduled(s wire.SnapSchedule) {
 	every := int64(s.EverySeconds)
 	period := m.Env.Wall.Sec / every * every
 	ended := func(o cut.Outcome) {
-		next := period + every
+		next := min(period, m.Env.Wall.Sec/every*every) + every // the clock may have been set back meanwhile
 		switch {
 		case m.Table.Schedules[s.Root] != s:
 			return
