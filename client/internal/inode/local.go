@@ -95,6 +95,12 @@ func (in *Inode) PredictUnlink(now wire.Time) {
 	in.PredictCtime(now)
 }
 
+// NoteOwnChange says that the present ctime comes from a request of this client, which may have made the inode.
+func (in *Inode) NoteOwnChange(made bool) {
+	in.OwnCtime = in.Attr.Ctime
+	in.MadeHere = in.MadeHere || made
+}
+
 // PredictCtime ends each prediction, and mirrors its result.
 func (in *Inode) PredictCtime(now wire.Time) {
 	in.Attr.Ctime = wire.MaxTime(in.Attr.Ctime, now)

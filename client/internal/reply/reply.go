@@ -111,13 +111,11 @@ func noteOwnChange(cl *request.Call, x Inodes) {
 	if !r.Op.Mutates() || m.Errno != 0 || m.Existed {
 		return
 	}
+	made := session.MakesFile(r.Op) || r.Op == wire.OpMkdir || r.Op == wire.OpSymlink || r.Op == wire.OpMknod
 	for _, in := range [...]*inode.Inode{x.Target, x.Dir, x.Dir2} {
 		if in != nil {
-			in.OwnCtime = in.Attr.Ctime
+			in.NoteOwnChange(made && in == x.Target)
 		}
-	}
-	if x.Target != nil && (session.MakesFile(r.Op) || r.Op == wire.OpMkdir || r.Op == wire.OpSymlink || r.Op == wire.OpMknod) {
-		x.Target.MadeHere = true
 	}
 }
 
