@@ -19,7 +19,7 @@ func auditCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "audit", Short: "Record and show who deletes, renames and changes permissions",
 		Long: "These commands need an admin key. Paths lie in a mount, unless --direct is given."}
 	cmd.AddCommand(
-		auditSwitchCmd("on DIR", "Record deletions, truncations, renames and permission changes", auditlog.On),
+		auditSwitchCmd("on DIR", "Record deletions, renames and permission changes in a tree", auditlog.On),
 		auditSwitchCmd("off DIR", "Stop recording; the records stay", auditlog.Off),
 		auditListCmd(), auditShowCmd())
 	return cmd
@@ -110,7 +110,7 @@ have the paths of their time, within the file system.
 Standard error says which records the log has dropped. Times are written as for capstan events.`}
 	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each record")
 	since := cmd.Flags().String("since", "", "show records from this `time` on")
-	user := cmd.Flags().String("user", "", "show only the records of this `user`, by name or number")
+	user := cmd.Flags().String("user", "", "show only the records of this user's `name` or number")
 	return withAuditTarget(cmd, func(cluster *audit.Cluster, target audit.Target) (err error) {
 		report := audit.Report{Target: target, JSON: *asJSON, Out: cmd.OutOrStdout(), Note: func(text string) { cmd.PrintErrln(text) }}
 		if *since != "" {

@@ -32,6 +32,7 @@ var exampleArgs = map[string]string{
 	"watch":            "/mnt/a/inbox",
 	"audit on":         "/mnt/a/projects",
 	"audit off":        "/mnt/a/projects",
+	"audit ls":         "",
 	"audit show":       "/mnt/a/projects/results.csv --since 7d",
 	"lost":             "/mnt/a",
 	"mirror promote":   "/mnt/standby/home",
