@@ -2,6 +2,8 @@ package doctest
 
 import (
 	"reflect"
+	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -39,6 +41,18 @@ func TestCheckIgnoresNumbersButNotWords(t *testing.T) {
 		err := Step{Command: c.command, Output: []string{c.shown}}.Check(c.printed, c.failed)
 		if (err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+// A hidden step that is wrapped would pass for a remark, and its session would wait for its effect.
+func TestHiddenStepsHaveOneLine(t *testing.T) {
+	start := regexp.MustCompile(`<!-- (\$|\w+#) `)
+	for _, page := range manual(t) {
+		for _, l := range page.Lines {
+			if l.Block == "" && start.MatchString(l.Text) && !strings.Contains(l.Text, "-->") {
+				t.Errorf("%s:%d: a hidden step must stand on one line", page.Path, l.Number)
+			}
 		}
 	}
 }
