@@ -148,6 +148,34 @@ func TestAWriteSearchesForABlockThatWentBadAfterTheLastSearch(t *testing.T) {
 	}
 }
 
+func TestASearchStartsOverIfAnotherBlockGoesBad(t *testing.T) {
+	w := newTrio(t)
+	w.put("o", threeBlocks)
+	m := testMap(2, 2, 0, 0, 1, 2) // osd.2 is up, but no member: it is asked last
+	c := m.PGs[testPG]
+	c.InSync = c.InSync[:2]
+	m.PGs[testPG] = c
+	for _, o := range w.osds {
+		o.Step(&Event{Kind: EvMap, Now: w.now, Map: m})
+	}
+	w.run(3)
+	damageMembers := func(at uint64) {
+		for _, store := range w.stores[:2] {
+			store.DamageAt(testPG, "o", at, 1)
+		}
+	}
+	damageMembers(badBlockAt)
+	w.lose = func(_ wire.OSDID, m wire.Message) bool {
+		if f, ok := m.(*wire.ObjFetched); ok && !f.Bad {
+			damageMembers(0)
+			w.lose = nil
+		}
+		return false
+	}
+	w.wantErrno(request{aMount, nil, wire.ObjOp{Kind: wire.ObjRead, Len: badBlockEnd}}, 0)
+	w.wantContent("o", []byte(threeBlocks))
+}
+
 func TestACloneLearnsWhatItCannotCopyWhileAnOSDIsDown(t *testing.T) {
 	withLastCopyAway(t).wantErrno(request{aMount, nil, wire.ObjOp{Kind: wire.ObjUnreadable, Excl: true}}, 0)
 }

@@ -399,8 +399,10 @@ func (r *Repairer) patched(name string, a *attempt, lacks wire.Pieces) {
 		return
 	}
 	progress := !slices.Equal(lacks.Parts, a.lacks.Parts) || !slices.Equal(lacks.Keys, a.lacks.Keys)
-	if !object.Covers(a.lacks, lacks) { // more has gone bad
+	if !object.Covers(a.lacks, lacks) { // more has gone bad, and nobody was asked for that
+		a.asked = nil
 		a.answered = nil
+		a.askedAll = false
 	}
 	a.lacks = lacks
 	if progress && !a.askedAll && len(a.asked) > 0 {
