@@ -22,6 +22,7 @@ import (
 //
 //	CAPSTAN_SEED           the first seed (1)
 //	CAPSTAN_DIFFER_SCALE   multiplies the number of programs (1)
+//	CAPSTAN_DIFFER_PART    runs only one in so many of them, rounded up, for an emulator (1)
 //	CAPSTAN_DIFFER_STRIDE  from one seed to the next (1); 0 runs the first every time, for a race
 //	CAPSTAN_DIFFER_SHRINK  seconds to spend on shortening a failing program (10)
 func TestDifferential(t *testing.T) {
@@ -70,6 +71,7 @@ func differSetting(t *testing.T, name string, fallback uint64) uint64 {
 func runDifferential(t *testing.T, a, b, local string, servers []int, only ...string) {
 	const maxReports = 3 // for each profile
 	from, scale := seeds.First(t), max(1, differSetting(t, "SCALE", 1))
+	part := max(1, differSetting(t, "PART", 1))
 	for _, profile := range differ.Profiles {
 		if (len(only) > 0 || profile.OnRequest) && !slices.Contains(only, profile.Name) {
 			continue
@@ -80,7 +82,7 @@ func runDifferential(t *testing.T, a, b, local string, servers []int, only ...st
 			defer func() { must(t, r.Close()) }()
 			r.Shrink = time.Duration(differSetting(t, "SHRINK", 10)) * time.Second
 			reports := 0
-			for i := range uint64(profile.Programs) * scale {
+			for i := range (uint64(profile.Programs)*scale + part - 1) / part {
 				leash.Hold(t, 0, nil)
 				seed := from + i*differSetting(t, "STRIDE", 1)
 				if err := r.Run(profile, seed); err != nil {
