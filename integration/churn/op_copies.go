@@ -120,7 +120,8 @@ func hasQuota(e filetree.Entry) bool { return e.Quota != "" }
 func (t *turn) mayLackRoom(output string, quotas []string, want filetree.Tree) bool {
 	refused := strings.Contains(output, "there is no room for both") || strings.Contains(output, "the restored state exceeds")
 	// The restore of a deleted directory saves no former state.
-	began := formerState.MatchString(output) || strings.Contains(output, "the copy is incomplete")
+	began := formerState.MatchString(output) || strings.Contains(output, "the copy is incomplete") ||
+		strings.Contains(output, "is copied, but is not durable yet")
 	if t.gaveUpRightly(output) && !began {
 		return true
 	}

@@ -156,7 +156,7 @@ func (r *run) copyAndVerify() (err error) {
 		return err
 	}
 	if err := r.syncer.syncAll(r.ctx); err != nil {
-		return fmt.Errorf("make %s durable: %w", r.Destination, err)
+		return fmt.Errorf("%s is copied, but is not durable yet: %w", r.Destination, err)
 	}
 	if r.Verify {
 		return (&verifier{run: r}).verifyTree()
