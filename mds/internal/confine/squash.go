@@ -119,6 +119,12 @@ func (p *Policy) Hides(in Inode) bool {
 	return p != nil && p.rootSquash && in.require(search) != errno.OK && in.require(read) != errno.OK
 }
 
+// OpenToSquashed reports whether a key that squashes root may read an inode, and search it if it is a directory.
+func (in Inode) OpenToSquashed() bool {
+	isDir := in.Mode&record.ModeType == record.ModeDir
+	return in.require(read) == errno.OK && (!isDir || in.require(search) == errno.OK)
+}
+
 // CheckSnapshots judges a request for the snapshots of a directory.
 func (p *Policy) CheckSnapshots(m *wire.Request, dir Inode) errno.Code {
 	switch {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -55,7 +56,14 @@ func (f *fetch) refuse() {
 
 // suitable reports whether in, which may be nil, is worth publishing.
 func (s *Service) suitable(in *cache.Inode) bool {
-	return in != nil && s.Caps.Publication.Unused(in) && s.quiet(in)
+	return in != nil && s.Caps.Publication.Unused(in) && s.quiet(in) && openToAllKeys(in)
+}
+
+// openToAllKeys is false for what only root may read. A replica answers keys that squash root too.
+func openToAllKeys(in *cache.Inode) bool {
+	v := &in.Rec
+	_, hasACL := v.Xattr(record.XattrACLAccess)
+	return confine.Inode{Mode: v.Mode, UID: v.UID, GID: v.GID, HasACL: hasACL}.OpenToSquashed()
 }
 
 // hasRoomFor refuses a directory that could never be published whole. Each random lookup in it would

@@ -58,8 +58,8 @@ func newAuthority(bug seededBug) *modelAuthority {
 	a.Caps.Host = plainHost{a.Caps.Host}
 	a.service = New(Config{IntervalNs: 1e9, MinLoad: 0.25}, a.Pipeline, a.Peers)
 	a.session = a.Client(1)
-	a.dir = a.Add(a.Root, "d", record.ModeDir)
-	a.file = a.Add(a.dir, fileName, record.ModeReg)
+	a.dir = a.Add(a.Root, "d", record.ModeDir|0o755)
+	a.file = a.Add(a.dir, fileName, record.ModeReg|0o644)
 	a.Register(wire.OpLookup, request.Steps(func(*request.Request) errno.Code { return errno.OK }, a.lookup))
 	a.Caps.Publication.Seq()
 	return a

@@ -32,9 +32,9 @@ func newScene() *scene {
 	s.service = New(Config{IntervalNs: 1e9, MinLoad: 0.25}, s.Pipeline, s.Peers)
 	s.client = s.Client(1)
 	s.client.Features = wire.ClientLoanZones
-	s.dir = s.Add(s.Root, "d", record.ModeDir)
+	s.dir = s.Add(s.Root, "d", record.ModeDir|0o755)
 	for i := range 700 {
-		s.files = append(s.files, s.Add(s.dir, fmt.Sprint(i), record.ModeReg))
+		s.files = append(s.files, s.Add(s.dir, fmt.Sprint(i), record.ModeReg|0o644))
 	}
 	return s
 }
@@ -147,14 +147,15 @@ func TestManyChangesEndThePublication(t *testing.T) {
 
 func TestAWithdrawalConcernsOnlyTheLoansOfItsZone(t *testing.T) {
 	s := newScene()
+	s.Root.Rec.Mode |= 0o755
 	inodes := map[string]*cache.Inode{".": s.Root}
 	add := func(mode uint32, names ...string) {
 		for _, name := range names {
 			inodes[name] = s.Add(inodes[path.Dir(name)], path.Base(name), mode)
 		}
 	}
-	add(record.ModeDir, "home", "home/ann", "home/bob", "home/ann/env", "home/ann/src", "home/bob/env", "sw")
-	add(record.ModeReg, "home/ann/env/f", "home/ann/src/f", "home/ann/f", "home/bob/env/f", "home/bob/f", "sw/f")
+	add(record.ModeDir|0o755, "home", "home/ann", "home/bob", "home/ann/env", "home/ann/src", "home/bob/env", "sw")
+	add(record.ModeReg|0o644, "home/ann/env/f", "home/ann/src/f", "home/ann/f", "home/bob/env/f", "home/bob/f", "sw/f")
 	names := slices.Sorted(maps.Keys(inodes))
 	for _, name := range names {
 		if inodes[name].IsDir() {
@@ -196,5 +197,18 @@ func TestReadsShareAFetchAndOutliveItsLoss(t *testing.T) {
 	s.read(1, 0)
 	if len(s.ToPeers) != 2 {
 		t.Errorf("%d fetches, want 2", len(s.ToPeers))
+	}
+}
+
+func TestWhatOnlyRootMayReadIsNotPublished(t *testing.T) {
+	s := newScene()
+	s.files[0].Rec.Mode = record.ModeReg | 0o600
+	if names, inodes := s.list(t); inodes != names-1 {
+		t.Errorf("%d of %d entries have an inode", inodes, names)
+	}
+	s = newScene()
+	s.dir.Rec.Mode = record.ModeDir | 0o711
+	if rep := s.read(0, 0)(); rep.Errno != uint32(errno.EBUSY) {
+		t.Errorf("the listing is answered with %+v", rep)
 	}
 }
