@@ -162,7 +162,17 @@ FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan}
 faults-binaries: build
 	$(GO) test -vet=off -c -o bin/faults.test ./integration/faults
 
-faults: faults-binaries # kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters FAULTS=regexp LASTS=seconds RUN=seed
+# Tests can step the wall clock of this capstan.
+WRONG_CLOCK_BIN = $(CURDIR)/bin/wrongclock/capstan
+.PHONY: build-wrongclock old-cluster
+build-wrongclock:
+	$(GO) build -tags wrongclock -ldflags=-checklinkname=0 -o $(WRONG_CLOCK_BIN) ./cmd/capstan
+
+old-cluster: test-binaries build-wrongclock # the guides for servers, on a cluster that was installed a year ago
+	CAPSTAN_BIN=$(WRONG_CLOCK_BIN) CAPSTAN_TEST_AGE_DAYS=365 RUN=$${RUN:-'^Test(GuidesOnServers|DisasterRecoveryGuide|RepairGuide.*)$$'} .ci/testrun mount
+
+faults: export CAPSTAN_BIN ?= $(WRONG_CLOCK_BIN)
+faults: faults-binaries build-wrongclock # kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters FAULTS=regexp LASTS=seconds RUN=seed
 	$(FAULTS_RUN) '^TestFaults$$/($(RUN))'
 
 fault-damage: faults-binaries # each stored structure of a server with each fault of a disk, during a power cut; RUN=plain|encrypted FAULTS=regexp SEED=n

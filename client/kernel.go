@@ -2,7 +2,6 @@ package client
 
 import (
 	"syscall"
-	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -114,7 +113,7 @@ func (c *Client) AccessedIfCached(f *File, opening, strict bool) {
 // AtimeMayMove reports whether a read of f now would be recorded.
 func (c *Client) AtimeMayMove(f *File, strict bool) bool {
 	defer c.on(nil, f).End()
-	return strict || f.h.Inode.Attr.AtimeDue(wire.TimeOf(time.Now())) || !f.h.Inode.Knows(wire.MaskFile)
+	return strict || f.h.Inode.Attr.AtimeDue(c.env.Wall()) || !f.h.Inode.Knows(wire.MaskFile)
 }
 
 // Late reports whether too much time has passed since at for a timeout computed then (B6).

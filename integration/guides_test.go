@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/doctest"
 	"github.com/capstan-fs/capstan/internal/testkit"
@@ -202,10 +203,10 @@ esac
 // TestGuidesOnServers types the shell-session blocks of two guides on the servers that their prompts
 // name. Meanwhile one client writes files and another reads them, and neither may see an error.
 func TestGuidesOnServers(t *testing.T) {
-	site := newGuideSite(t, 1)
-	defer site.startLoad()()
-	site.follow(guidePage(t, "disks.md"))
-	site.follow(guidePage(t, "pools.md"))
+	s := newGuideSite(t, 1)
+	defer s.startLoad()()
+	s.follow(guidePage(t, "disks.md"))
+	s.follow(guidePage(t, "pools.md"))
 }
 
 func guidePage(t *testing.T, name string) doctest.Page {
@@ -224,6 +225,7 @@ type guideSite struct {
 
 func newGuideSite(t *testing.T, disksPerServer int) *guideSite {
 	s := &guideSite{t: t, lan: harness.NewLAN(t), hosts: map[string]*harness.Node{}}
+	defer s.backdate()()
 	first := s.host("node1")
 	onPath := filepath.Dir(first.Dir)
 	if err := os.WriteFile(filepath.Join(onPath, "systemctl"), []byte(systemctlStandIn), 0o755); err != nil {
@@ -246,6 +248,29 @@ func newGuideSite(t *testing.T, disksPerServer int) *guideSite {
 	}
 	awaitHealthy(t, first, 3)
 	return s
+}
+
+// backdate sets the clocks of the first three servers back by $CAPSTAN_TEST_AGE_DAYS, for the installation.
+// All certificates in their files have then expired, as on any cluster from its second month on.
+func (s *guideSite) backdate() (restore func()) {
+	if os.Getenv("CAPSTAN_TEST_AGE_DAYS") == "" {
+		return func() {}
+	}
+	if !harness.HasWrongClock(s.t) {
+		s.t.Skip("use make old-cluster, on amd64")
+	}
+	setClocks := func(offset time.Duration) {
+		for _, name := range []string{"node1", "node2", "node3"} {
+			s.host(name).SetClock(offset)
+		}
+	}
+	setClocks(-time.Duration(site.Number(s.t, "CAPSTAN_TEST_AGE_DAYS", 0)) * 24 * time.Hour)
+	return func() {
+		setClocks(0)
+		first := s.host("node1")
+		awaitHealthy(s.t, first, 3)
+		s.token = joinToken.FindString(first.Must("capstan auth token"))
+	}
 }
 
 func (s *guideSite) host(name string) *harness.Node {

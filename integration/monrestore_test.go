@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
@@ -68,6 +69,22 @@ func TestRestoreFromAnOldBackupLosesNothing(t *testing.T) {
 		}
 	}
 	write("d", "through the mount from before")
+}
+
+// A month after the installation, the certificates in all files have expired, and only monitors renew them.
+func TestRestoreAsksOSDsWhoseCertificatesHaveExpired(t *testing.T) {
+	const lifetime = 10 * time.Second
+	c := harness.Up(t, harness.Args("--secure", "--osds", "1", "--auth-cert-lifetime", lifetime.String()))
+	backup := filepath.Join(t.TempDir(), "backup")
+	c.Must("mon", "backup", backup)
+	c.Kill("mon.a")
+	time.Sleep(lifetime)
+	elsewhere := func() []string {
+		return []string{"mon", "restore", backup, "--data", filepath.Join(t.TempDir(), "mon.a")}
+	}
+	c.Must(elsewhere()...)
+	c.Kill("osd.0")
+	refuses(t, c, []string{"osd.0 did not answer: "}, elsewhere()...)
 }
 
 func TestOSDRefusesMonitorsThatWentBack(t *testing.T) {

@@ -62,6 +62,8 @@ type Event struct {
 	Off      journal.Pos
 	LowSpace bool // JournalDone: the write went into the OSDs' reserve
 
+	WallAgreed bool // a majority of the monitors has the time in Wall
+
 	Token uint64
 	Errno uint32
 	Res   []wire.ObjResult

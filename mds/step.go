@@ -18,6 +18,7 @@ func (r *Rank) Step(ev Event) *Effects {
 	r.env.Now = max(r.env.Now, ev.Now)
 	if ev.Wall != (wire.Time{}) {
 		r.env.Wall = ev.Wall
+		r.env.WallAgreed = ev.WallAgreed
 	}
 	if ev.Muted {
 		r.env.MutedAt = r.env.Now

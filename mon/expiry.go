@@ -43,7 +43,7 @@ func (c *ExpireFences) apply(e *edit) error {
 	return nil
 }
 
-// epochClock tells how old an epoch is at least, since maps carry no time. A new leader starts anew.
+// epochClock tells how old an epoch is at least, since maps carry no time.
 type epochClock struct{ marks []epochMark }
 
 type epochMark struct {
@@ -75,8 +75,9 @@ func (c *epochClock) asOf(at int64) wire.Epoch {
 	return c.marks[later-1].epoch
 }
 
-// expiry finds the blocklist entries that are old enough to go.
-type expiry struct {
+// FenceAges finds the blocklist entries that are old enough to go. Every monitor keeps one from its start
+// on, so that an election does not make them young again. The zero value knows nothing yet.
+type FenceAges struct {
 	clock         epochClock
 	clean, fenced wire.Epoch // no entry of that kind is left from these epochs or earlier
 	next          int64      // when to look again, after a look that found some
@@ -90,6 +91,8 @@ type fenceRound struct {
 	upTo  wire.Epoch // of the entries
 	floor wire.Epoch // 0: there is no round
 	since int64      // the floor's epoch began
+
+	checked wire.Epoch // entries were left in it
 }
 
 // settleParts: a fence joins a round after this part of FenceExpiry, by default an hour.
@@ -113,9 +116,39 @@ func expired(m *clustermap.OSDMap, clean bool, upTo wire.Epoch, done *wire.Epoch
 	return old[:min(len(old), maxExpired)]
 }
 
+// SetFenceAges lets the leader go on with what its monitor has seen, by the same clock.
+func (l *Leader) SetFenceAges(x *FenceAges) { l.expiry = x }
+
+// Follow lets time pass on a monitor that does not lead. Its round is its own, and as valid as the leader's.
+func (x *FenceAges) Follow(set Settings, now int64, s State) {
+	if m := s.OSD; m.Epoch != 0 {
+		x.observe(set, now, m)
+	}
+}
+
+// observe notes the present epoch, and begins or ends a round.
+func (x *FenceAges) observe(set Settings, now int64, m *clustermap.OSDMap) {
+	settle := set.FenceExpiry / settleParts
+	x.clock.note(now, m.Epoch, max(set.CleanExpiry, settle))
+	switch r := &x.round; {
+	case set.FenceExpiry == 0:
+	case r.floor == 0:
+		if upTo := x.clock.asOf(now - settle); len(expired(m, false, upTo, &x.fenced)) > 0 {
+			*r = fenceRound{upTo: upTo, floor: m.Epoch + 1, since: now}
+		}
+	case m.Epoch < r.floor:
+		r.since = now
+	case m.FenceFloor > r.upTo && m.Epoch != r.checked: // a leader has expired some
+		r.checked = m.Epoch
+		if len(expired(m, false, r.upTo, &x.fenced)) == 0 {
+			*r = fenceRound{}
+		}
+	}
+}
+
 func (l *Leader) decideExpiry() {
-	m, x := l.state.OSD, &l.expiry
-	x.clock.note(l.now, m.Epoch, max(l.set.CleanExpiry, l.set.FenceExpiry/settleParts))
+	m, x := l.state.OSD, l.expiry
+	x.observe(l.set, l.now, m)
 	if l.now < x.next {
 		return
 	}
@@ -127,17 +160,13 @@ func (l *Leader) decideExpiry() {
 	}
 }
 
-// decideFenceRound begins a round, begins its floor's epoch, or expires its entries.
+// decideFenceRound begins the epoch of a round's floor, or expires its entries.
 func (l *Leader) decideFenceRound() {
-	m, x := l.state.OSD, &l.expiry
+	m, x := l.state.OSD, l.expiry
 	switch r := &x.round; {
 	case r.floor == 0:
-		upTo := x.clock.asOf(l.now - l.set.FenceExpiry/settleParts)
-		if len(expired(m, false, upTo, &x.fenced)) > 0 {
-			*r = fenceRound{upTo: upTo, floor: m.Epoch + 1, since: l.now}
-		}
 	case m.Epoch < r.floor:
-		r.since, x.next = l.now, l.now+second
+		x.next = l.now + second
 		l.decideOnce("expire", &ExpireFences{Epoch: m.Epoch})
 	case l.now-r.since >= l.set.FenceExpiry && l.mayExpireFences():
 		if old := expired(m, false, r.upTo, &x.fenced); len(old) > 0 {

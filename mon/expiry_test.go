@@ -77,3 +77,26 @@ func TestFencesOutlastARankThatIsDown(t *testing.T) {
 		t.Error("an entry expired before the rank's journal was replayed")
 	}
 }
+
+func TestElectionsDoNotKeepFencesFromExpiring(t *testing.T) {
+	g := running(t)
+	g.force(&Finalize{}, &Block{Instance: inst(wire.KindClient, 1, 1)})
+	var monitors [3]FenceAges
+	for hour := range 52 {
+		leading := hour % len(monitors)
+		g.l = NewLeader(g.l.set, g.now, g.s, true)
+		g.l.SetFenceAges(&monitors[leading])
+		g.passHours(1, wire.Level3)
+		for i := range monitors {
+			if i != leading {
+				monitors[i].Follow(g.l.set, g.now, g.s)
+			}
+		}
+		if n := len(g.s.OSD.Blocklist); hour < 49 && n == 0 {
+			t.Fatalf("the entry has expired after %d hours", hour)
+		}
+	}
+	if n := len(g.s.OSD.Blocklist); n != 0 {
+		t.Errorf("%d entries are left", n)
+	}
+}

@@ -29,6 +29,8 @@ type Settings struct {
 	NearFullPct uint64
 	DropEnded   bool  // an OSD whose process has ended does not get DropGrace
 	FenceExpiry int64 // other blocklist entries go, later than ranks let a client reclaim; 0: never
+
+	NoQuarantine bool // half-broken parts are only reported
 }
 
 const second = int64(1e9)
@@ -105,7 +107,7 @@ type Leader struct {
 	inFlight  map[string]uint64  // decisions under way, by what they are about
 	osds      map[wire.OSDID]*osdLife
 	mdss      mdsWatch
-	expiry    expiry
+	expiry    *FenceAges
 	usageAt   int64
 	pgStats   map[wire.PGID]wire.PGStat
 	balanceAt int64
@@ -138,7 +140,7 @@ type request struct {
 // nobody's boot can be outstanding and the cold start is over.
 func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
 	l := &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
-		index: newPGIndex(), batcher: newBatcher(), rates: rateShares{pools: map[wire.RateSubject]*ratePools{}},
+		expiry: &FenceAges{}, index: newPGIndex(), batcher: newBatcher(), rates: rateShares{pools: map[wire.RateSubject]*ratePools{}},
 		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), pgStats: map[wire.PGID]wire.PGStat{}}
 	l.judge = triage.New(&triageView{leader: l}, set.triage(), now)
 	l.pgs() // this visits all PGs, which no step should

@@ -18,7 +18,7 @@ const (
 )
 
 func (s Settings) triage() triage.Settings {
-	return triage.Settings{ComplaintAge: s.ReportAge, Memory: s.FlapWindow, Returns: s.FlapBoots}
+	return triage.Settings{ComplaintAge: s.ReportAge, Memory: s.FlapWindow, Returns: s.FlapBoots, WarnOnly: s.NoQuarantine}
 }
 
 // SetAddr gives the monitor's own address, so that the leader can tell when its own host is at fault.

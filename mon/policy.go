@@ -17,7 +17,7 @@ type Policy struct {
 	AutoClass  bool     // the metadata moves to SSDs once there are enough
 
 	AutoRanks bool `wire:"optional,5"` // the number of ranks follows the load
-	AutoMDS   bool `wire:"optional,5"` // the monitors have set MDSPerServer, and may raise it
+	AutoMDS   bool `wire:"optional,5"` // the monitors have set MDSPerServer, and may change it
 }
 
 func adaptivePolicy() *Policy {

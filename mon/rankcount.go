@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/tolerance"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,6 +22,12 @@ const (
 	growForCacheAfter = 300 * second
 	adviseAfter       = 30 * second
 	shrinkAfter       = 24 * 3600 * second
+
+	// Restarts leave ranks without a daemon or a standby for a shorter time than these.
+	rescueAfter  = 5 * second
+	protectAfter = 60 * second
+
+	fewerDaemonsAfter = 600 * second
 
 	coresPerMDS     = 4
 	maxAutomaticMDS = 16 // on a server: the highest value of MDSPerServer
@@ -37,7 +44,10 @@ type rankDemand struct {
 	ranks                  int
 	busy                   int // ranks
 	forCPU, forCache, idle condition
-	unprotected            condition // the ranks would not survive the loss of a server
+	unprotected            condition // the ranks would not survive the loss of a failure domain
+	unprotectedWithAll     condition // nor is any server missing
+	vacant                 condition // there are fewer daemons than ranks
+	surplus                condition // the ranks would be protected with one MDS less on each server
 }
 
 // condition measures how long something has been true.
@@ -104,7 +114,7 @@ func (l *Leader) rankUses() (uses []mdsUse) {
 }
 
 // decideRankCount adds a rank for each busy one, and removes one after a day without need. It also
-// turns ranks into standbys when servers leave.
+// turns ranks into standbys when servers leave, and changes the number of daemons on each server.
 func (l *Leader) decideRankCount() {
 	const key = "number of ranks"
 	d := &l.mdss.demand
@@ -114,9 +124,20 @@ func (l *Leader) decideRankCount() {
 	}
 	most := l.survivableRanks()
 	d.unprotected.note(d.ranks > most, l.now)
+	d.unprotectedWithAll.note(d.ranks > most && l.allServersRunAnMDS(), l.now)
+	rescue := l.daemonsPerServerForAllRanks()
+	d.vacant.note(rescue != 0, l.now)
+	d.surplus.note(d.ranks > 0 && !d.forCPU.holds && d.ranks <= l.ranksWithFewerDaemons(), l.now)
 	switch why := d.reason(growAfter, l.now); {
+	case d.vacant.heldFor(rescueAfter, l.now):
+		l.setDaemonsPerServer(rescue)
 	case d.ranks > most && slices.ContainsFunc(l.state.table().Maintenance, Maintenance.retires):
 		l.decideOnce(key, &FSRanks{N: uint32(most), Auto: true, Why: "a server is being retired, and standbys must remain"})
+	case d.unprotectedWithAll.heldFor(protectAfter, l.now):
+		l.decideOnce(key, &FSRanks{N: uint32(most), Auto: true, Why: "more would not survive the loss of a failure domain"})
+	case d.surplus.heldFor(fewerDaemonsAfter, l.now):
+		d.surplus = condition{}
+		l.setDaemonsPerServer(l.state.daemonsPerServer() - 1)
 	case d.unprotected.heldFor(shrinkAfter, l.now):
 		l.decideOnce(key, &FSRanks{N: uint32(most), Auto: true, Why: "standbys have been lacking for a day"})
 	case l.state.Settings.Get("mds_balance") == "false":
@@ -124,29 +145,83 @@ func (l *Leader) decideRankCount() {
 		l.decideOnce(key, &FSRanks{N: uint32(min(d.ranks+max(d.busy, 1), most)), Auto: true, Why: why})
 	case d.forCPU.heldFor(growAfter, l.now):
 		if count := l.moreDaemonsPerServer(); count != 0 {
-			l.decideOnce(key, &SettingEdit{Name: MDSPerServer, Value: strconv.Itoa(count), Automatic: true})
+			l.setDaemonsPerServer(count)
 		}
 	case d.idle.heldFor(shrinkAfter, l.now):
 		l.decideOnce(key, &FSRanks{N: uint32(d.ranks - 1), Auto: true, Why: "fewer have been enough for a day"})
 	}
 }
 
-// survivableRanks is how many ranks would keep a daemon if a server failed, or a daemon of the only server.
-// It is at least 1.
+// survivableRanks is how many ranks would keep a daemon if a failure domain were lost. It does not
+// count the daemons that the monitors have started beyond a server's cores.
 func (l *Leader) survivableRanks() int {
-	byHost, all := map[string]int{}, 0
+	return l.survivableRanksWith(func(d clustermap.DaemonInfo, number int) bool {
+		life := l.mdss.find(d.Instance)
+		return number == 1 || !l.state.policy().AutoMDS || life != nil && number*coresPerMDS <= life.use.cores
+	})
+}
+
+// ranksWithFewerDaemons is survivableRanks after MDSPerServer was lowered, or 0 if the monitors may not do that.
+func (l *Leader) ranksWithFewerDaemons() int {
+	count := l.state.daemonsPerServer()
+	if count == 1 || !l.state.policy().AutoMDS || !l.allServersRunAnMDS() {
+		return 0
+	}
+	return l.survivableRanksWith(func(_ clustermap.DaemonInfo, number int) bool { return number < count })
+}
+
+func (l *Leader) survivableRanksWith(counts func(d clustermap.DaemonInfo, number int) bool) int {
+	daemons := slices.DeleteFunc(l.state.FS.Daemons(), func(d clustermap.DaemonInfo) bool {
+		server, number := SplitMDSName(d.Name)
+		return l.suspected(d) || l.state.table().maintenanceOf(server).retires() || !counts(d, number)
+	})
+	return tolerance.Ranks(l.state.OSD, MetaPool, daemons)
+}
+
+// serversWithAnMDS returns the names of those that run one and are not suspected.
+func (l *Leader) serversWithAnMDS() map[string]bool {
+	servers := map[string]bool{}
 	for _, d := range l.state.FS.Daemons() {
-		server, _ := SplitMDSName(d.Name)
-		if !l.suspected(d) && !l.state.table().maintenanceOf(server).retires() {
-			byHost[d.Host()]++
-			all++
+		if server, _ := SplitMDSName(d.Name); !l.suspected(d) && l.state.table().named(server) >= 0 {
+			servers[server] = true
 		}
 	}
-	lost := 1
-	if len(byHost) > 1 {
-		lost = slices.Max(slices.Collect(maps.Values(byHost)))
+	return servers
+}
+
+// allServersRunAnMDS is false for a cluster whose daemons were started by hand.
+func (l *Leader) allServersRunAnMDS() bool {
+	all := len(l.state.table().Servers)
+	return all > 0 && len(l.serversWithAnMDS()) == all
+}
+
+// daemonsPerServerForAllRanks returns the value of MDSPerServer that gives each rank a daemon again,
+// whatever the cores. It is 0 if none is lacking, or raising the setting cannot help.
+func (l *Leader) daemonsPerServerForAllRanks() int {
+	ranks := int(l.state.FS.MaxRanks)
+	if len(l.state.FS.Daemons()) >= ranks || !l.state.mayAddDaemons() {
+		return 0
 	}
-	return max(1, min(all-lost, wire.MaxRanks))
+	servers := len(l.serversWithAnMDS())
+	if servers == 0 {
+		return 0
+	}
+	if count := min((ranks+servers-1)/servers, maxAutomaticMDS); count > l.state.daemonsPerServer() {
+		return count
+	}
+	return 0
+}
+
+func (l *Leader) setDaemonsPerServer(count int) {
+	l.decideOnce(MDSPerServer, &SettingEdit{Name: MDSPerServer, Value: strconv.Itoa(count), Automatic: true})
+}
+
+func (s State) daemonsPerServer() int {
+	count, err := strconv.Atoi(s.Settings.Get(MDSPerServer))
+	if err != nil { // unset
+		return 1
+	}
+	return count
 }
 
 func (s State) mayAddDaemons() bool {
@@ -156,10 +231,7 @@ func (s State) mayAddDaemons() bool {
 // moreDaemonsPerServer returns the next value of MDSPerServer, or 0. All servers must have followed the
 // last one, and have the cores for another daemon.
 func (l *Leader) moreDaemonsPerServer() int {
-	count, err := strconv.Atoi(l.state.Settings.Get(MDSPerServer))
-	if err != nil { // unset
-		count = 1
-	}
+	count := l.state.daemonsPerServer()
 	running := map[string]int{}
 	for _, d := range l.mdss.daemons {
 		if d.use.cores < (count+1)*coresPerMDS {

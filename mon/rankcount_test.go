@@ -116,3 +116,46 @@ func TestServersWithSpareCoresGetAnotherMDS(t *testing.T) {
 	f.work(60, large, 4)
 	want("2")
 }
+
+// onServers makes the daemons those of a cluster of servers.
+func (f *mdsFleet) onServers(names ...string) {
+	f.s.Servers = &ServerTable{}
+	for _, name := range names {
+		f.s.Servers.Servers = append(f.s.Servers.Servers, Server{Name: name})
+	}
+	f.l.state = f.s
+}
+
+func TestRanksThatNoServerIsMissingForShrinkSoon(t *testing.T) {
+	f := automaticFleet(t, "a", "b", "c", "d")
+	f.onServers("a", "b", "c", "d")
+	f.work(40, allBusy, 3)
+	f.switchOff("d")
+	f.work(100, allBusy, 3)
+	f.onServers("a", "b", "c")
+	f.work(70, allBusy, 2)
+}
+
+func TestServersRunMoreDaemonsWhileRanksLackOne(t *testing.T) {
+	f := automaticFleet(t, "a", "b", "c", "d")
+	f.onServers("a", "b", "c", "d")
+	want := func(count int) {
+		t.Helper()
+		if got := f.s.daemonsPerServer(); got != count {
+			t.Fatalf("%s is %d, want %d", MDSPerServer, got, count)
+		}
+	}
+	halfBusy := func(m *wire.MDSBeacon) { m.LoadPercent = 40 }
+	f.work(40, allBusy, 3)
+	f.switchOff("c")
+	f.switchOff("d")
+	f.work(15, halfBusy, 3)
+	want(2)
+	f.start("a+2", "b+2")
+	f.work(700, halfBusy, 3)
+	want(2)
+	f.start("c", "c+2", "d", "d+2")
+	f.work(60, allBusy, 3) // four cores are too few for more ranks
+	f.work(700, halfBusy, 3)
+	want(1)
+}

@@ -13,7 +13,7 @@ import (
 type SettingEdit struct {
 	_msgpack    struct{} `msgpack:",as_array"`
 	Name, Value string
-	Automatic   bool `wire:"optional,5"` // the leader raises MDSPerServer
+	Automatic   bool `wire:"optional,5"` // the leader changes MDSPerServer
 }
 
 func (c *SettingEdit) String() string {

@@ -3,11 +3,11 @@ package mon
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/crush"
+	"github.com/capstan-fs/capstan/internal/tolerance"
 	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -56,7 +56,9 @@ func (v *triageView) PlaceOf(id wire.OSDID) triage.Place {
 		domains := m.Crush.Domains(narrowestDomain(m))
 		v.places = map[wire.OSDID]triage.Place{}
 		for osd := range m.OSDs {
+			device, _ := m.Crush.Device(int32(osd))
 			v.places[osd] = triage.Place{
+				Class:  device.Class,
 				Host:   names[hosts[int32(osd)]],
 				Domain: cmp.Or(names[domains[int32(osd)]], fmt.Sprint("osd.", osd)),
 			}
@@ -67,65 +69,52 @@ func (v *triageView) PlaceOf(id wire.OSDID) triage.Place {
 	return place
 }
 
-func (v *triageView) Needs(osds []wire.OSDID) string {
+func (v *triageView) Needs(osds []wire.OSDID, useless bool) string {
 	v.current()
-	key := fmt.Sprint(osds)
+	key := fmt.Sprint(osds, useless)
 	if _, known := v.needs[key]; !known {
-		v.needs[key] = v.leader.state.needs(osds)
+		v.needs[key] = v.leader.state.needs(osds, useless)
 	}
 	return v.needs[key]
 }
 
-// needs says what would stop if the given OSDs were down, or stands still because they are.
-func (s State) needs(osds []wire.OSDID) string {
+// needs says what would stop if the given OSDs were down, or stands still because they are. Useless ones
+// have stopped their PGs already. Those go on only once they are dropped and replaced, as if they had died.
+func (s State) needs(osds []wire.OSDID, useless bool) string {
 	m := s.OSD
-	after := &clustermap.OSDMap{OSDs: maps.Clone(m.OSDs), Crush: m.Crush, Pools: m.Pools}
-	for _, id := range osds {
-		if o, known := after.OSDs[id]; known {
-			o.Up = false
-			after.OSDs[id] = o
-		}
-	}
+	after := tolerance.After(m, nil, tolerance.Loss{OSDs: osds})
 	among := func(id wire.OSDID) bool { return slices.Contains(osds, id) }
 	var stopped []wire.PGID
 	for pg := range m.PGs {
-		if lacksMembers(m, after, pg, among) || lacksShards(m, after, pg, among) {
+		mayGoOn := after.Writable(pg) || useless && after.Refillable(pg)
+		if !mayGoOn && concerns(m, pg, among) || lacksShards(m, after, pg, among) {
 			stopped = append(stopped, pg)
 		}
 	}
 	if len(stopped) > 0 {
 		return fmt.Sprintf("pg %v needs it", slices.MinFunc(stopped, clustermap.ComparePG))
 	}
-	if (State{OSD: after, Servers: s.Servers}).tooManyDown() {
+	if s.BlocksWritesWithout(osds) {
 		return "more than a third of the OSDs would be down"
 	}
 	return ""
 }
 
-// lacksMembers reports whether a PG is below min_size afterwards, and has or wants one of the OSDs.
-func lacksMembers(m, after *clustermap.OSDMap, pg wire.PGID, among func(wire.OSDID) bool) bool {
-	left, concerned := 0, false
-	for _, mb := range m.PGs[pg].InSync {
-		concerned = concerned || among(mb.ID)
-		if after.IsUp(mb) {
-			left++
-		}
-	}
-	if left >= m.Pools[pg.Pool].MinSize {
-		return false
-	}
+// concerns reports whether a PG has or wants one of the OSDs.
+func concerns(m *clustermap.OSDMap, pg wire.PGID, among func(wire.OSDID) bool) bool {
+	has := slices.ContainsFunc(m.PGs[pg].InSync, func(mb clustermap.Member) bool { return among(mb.ID) })
 	wanted := m.Wanted(pg)
 	// An OSD that is out is wanted nowhere, but may be the only place for another replica.
-	return concerned || slices.ContainsFunc(wanted, among) || len(wanted) < m.Pools[pg.Pool].Size
+	return has || slices.ContainsFunc(wanted, among) || len(wanted) < m.Pools[pg.Pool].Size
 }
 
 // lacksShards reports whether coded data of a PG cannot be read without the OSDs.
-func lacksShards(m, after *clustermap.OSDMap, pg wire.PGID, among func(wire.OSDID) bool) bool {
+func lacksShards(m *clustermap.OSDMap, after tolerance.Remains, pg wire.PGID, among func(wire.OSDID) bool) bool {
 	coding := m.Pools[pg.Pool].Coding
 	if !coding.Used() {
 		return false
 	}
 	holders := m.Holders(pg)
-	left := slices.DeleteFunc(slices.Clone(holders), func(id wire.OSDID) bool { return !after.OSDs[id].Up })
+	left := slices.DeleteFunc(slices.Clone(holders), func(id wire.OSDID) bool { return !after.Runs(id) })
 	return len(left) < coding.K && (slices.ContainsFunc(holders, among) || len(holders) < coding.K+coding.M)
 }

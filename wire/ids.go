@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/hex"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 )
@@ -202,6 +203,18 @@ func MaxTime(t, u Time) Time {
 		return u
 	}
 	return t
+}
+
+// NextCtime returns the ctime after a change at now. One that a wrong clock has put into the future still
+// moves, or backups and builds would miss every change until then.
+func NextCtime(old, now Time) Time {
+	switch {
+	case old.Sec <= now.Sec+1 || old.Sec == math.MaxInt64:
+		return MaxTime(old, now)
+	case old.Nsec >= 999_999_999:
+		return Time{Sec: old.Sec + 1}
+	}
+	return Time{Sec: old.Sec, Nsec: old.Nsec + 1}
 }
 
 // ValidName reports whether s can be the name of a dentry.

@@ -127,6 +127,8 @@ type SessionOpened struct {
 	Applied   []AppliedRequest `wire:"optional"`
 
 	Wall Time `wire:"optional,3"` // the rank's clock
+
+	WallAgreed bool `wire:"optional,6"` // a majority of the monitors has the same time
 }
 
 // WireVersion is 2 since there is a TimeSeq.
@@ -186,6 +188,8 @@ type RenewAck struct {
 	Barrier  Epoch
 
 	Wall Time `wire:"optional,3"` // the rank's clock
+
+	WallAgreed bool `wire:"optional,6"` // a majority of the monitors has the same time
 }
 
 // Evicted tells an instance that its session is gone and its instance fenced.

@@ -274,6 +274,8 @@ type MDSBeaconAck struct {
 	FormerLeaseAgeMs uint32 `wire:"optional"`
 
 	Yield bool `wire:"optional,3"` // the holder should stop cleanly, so that another server gets its rank
+
+	AgreedUnixMs int64 `wire:"optional,6"` // the time by a majority of the monitors' clocks; 0: there is none
 }
 
 // InoRange asks for another range of 2^40 inode numbers for a rank.

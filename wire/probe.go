@@ -29,12 +29,21 @@ type ProbeReport struct {
 	Addr     string
 	Disk     DiskState // zero for an MDS
 	Links    []LinkState
+	Port     PortState `wire:"optional,6"`
+}
+
+// PortState is the traffic of the network interface that has a daemon's address. It is zero if unknown.
+type PortState struct {
+	_msgpack            struct{} `msgpack:",as_array"`
+	BytesPerSecond      uint64   // since the last report, in the busier direction
+	PeakBytesPerSecond  uint64   // the highest of about the last day
+	ProbeBytesPerSecond uint64   // what the daemon's own probes, sent and received, have added
 }
 
 // DiskState describes the disk of an OSD.
 type DiskState struct {
 	_msgpack       struct{} `msgpack:",as_array"`
-	Class          string   // as in OSDBoot
+	Class          string   // as in OSDBoot; the class in the map overrides it
 	WaitMs         uint32   // the age of its oldest unfinished probe or commit
 	LatencyMs      uint32   // of the last probe that ended
 	BytesPerSecond uint64   // read and written lately

@@ -68,6 +68,15 @@
 // application has gone on beside it and the first line of health has named the server. No OSD of another
 // server may be marked down meanwhile.
 //
+// # Strains
+//
+// These kinds break nothing, so no OSD may be marked down during them.
+//
+//   - `full-port`: a server catches up behind a port of 40 Mbit/s with a short queue, while a client streams.
+//     The servers use cubic or BBR.
+//   - `wrong-clock`: a server's clock is off by hours or days. Commands on other hosts must work, new files
+//     must get the true time, and a purge on that server must spare them. It needs amd64 (package wrongclock).
+//
 // # Absent writers
 //
 // The applications above share all their files, so they soon have a silent client evicted. These

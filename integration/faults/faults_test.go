@@ -72,7 +72,7 @@ func (c cycle) run(n int, f site.Fault) {
 func TestFaults(t *testing.T) {
 	onRequest(t, "faults")
 	only := os.Getenv("FAULTS")
-	kinds := absence.Chosen(t, site.Sicknesses, requeue.Faults...)
+	kinds := absence.Chosen(t, site.Sicknesses, slices.Concat(requeue.Faults, site.Strains(t))...)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()
 		checkWhy(t, seeds.First(t), site.Chosen(t, site.Faults...))

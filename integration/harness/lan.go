@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/integration/wrongclock"
 )
 
 // LAN is a private network of simulated hosts. Each host has network and UTS namespaces of its
@@ -68,6 +69,7 @@ func (l *LAN) check(err error) {
 func (l *LAN) isolate(name, port string) *Node {
 	h := &Node{Name: name, Dir: filepath.Join(l.dir, port), lan: l, port: port}
 	l.check(os.MkdirAll(filepath.Join(h.Dir, "mnt"), 0o755))
+	h.SetClock(0)
 	holder := exec.Command("cat") // ends with its input, also if the test is killed
 	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS}
 	input, err := holder.StdinPipe()
@@ -111,7 +113,8 @@ func (h *Node) Run(command string) (string, error) {
 	// all mounts and commands together would get the share of one daemon.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Dir = h.Dir
-	cmd.Env = append(os.Environ(), "PATH="+h.lan.dir+":"+os.Getenv("PATH"), "CAPSTAN_CONF="+h.Dir+"/var/lib/capstan/capstan.conf")
+	cmd.Env = append(os.Environ(), "PATH="+h.lan.dir+":"+os.Getenv("PATH"), "CAPSTAN_CONF="+h.Dir+"/var/lib/capstan/capstan.conf",
+		wrongclock.Env+"="+h.clockFile())
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -42,3 +42,9 @@ func (l *LAN) Heal() { l.Partition() }
 
 // Loss is a Path.Only for a random share of the packets.
 func Loss(percent int) string { return fmt.Sprint("numgen random mod 100 < ", percent) }
+
+// LimitPort gives the switch's port towards the host a rate and a queue, in the words of tc-tbf(8).
+func (h *Node) LimitPort(limits string) (unlimit func()) {
+	h.lan.bridge.Must("tc qdisc add dev " + h.port + " root tbf " + limits)
+	return func() { h.lan.bridge.Must("tc qdisc del dev " + h.port + " root") }
+}

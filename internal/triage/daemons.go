@@ -37,6 +37,7 @@ type daemon struct {
 	probes     bool // false for releases before 0.5.0
 	reportedAt int64
 	links      []wire.LinkState
+	port       wire.PortState
 	disk       wire.DiskState
 	history    diskHistory
 
@@ -156,9 +157,12 @@ func (j *Judge) Report(now int64, i wire.Instance, m *wire.ProbeReport) *wire.Pr
 	d.name = m.Name
 	d.probes = true
 	d.reportedAt = now
-	d.links = m.Links[:min(len(m.Links), 2*maxTargets)]
+	d.links = slices.Clone(m.Links[:min(len(m.Links), 2*maxTargets)])
+	j.notePort(now, d, m.Port)
+	j.discountLoad(now, d)
 	d.disk = m.Disk
-	d.history.add(now, m.Disk)
+	d.disk.Class = j.classOf(d)
+	d.history.add(now, d.disk)
 	j.complainOfUnheard(now, d)
 	return j.roster.plan(now, d)
 }

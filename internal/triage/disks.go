@@ -24,6 +24,18 @@ const (
 	waitingMs = 1000
 )
 
+// classOf goes by the map, where an administrator may have corrected the class. A class of the site's
+// own does not say whether its disks rotate, so the OSD's own finding stands then.
+func (j *Judge) classOf(d *daemon) string {
+	if !d.isOSD() {
+		return ""
+	}
+	if class := j.cluster.PlaceOf(d.osd()).Class; class == "hdd" || class == "ssd" {
+		return class
+	}
+	return d.disk.Class
+}
+
 // limitsOf returns the wait from which a disk hangs, and the latency below which it is never slow. A
 // hard disk may spend 7 s on a weak sector.
 func limitsOf(disk wire.DiskState) (hungMs, slowMs uint32) {
@@ -60,9 +72,18 @@ func (h *diskHistory) add(now int64, disk wire.DiskState) {
 }
 
 // peerGroup stands for the disks of a class outside a failure domain.
-type peerGroup struct{ class, domain string }
+type peerGroup struct {
+	class  diskClass
+	domain string
+}
 
-func (j *Judge) peersOf(d *daemon) peerGroup { return peerGroup{d.disk.Class, j.placeOf(d).Domain} }
+// diskClass is the class in the map, and the one that decides the limits.
+type diskClass struct{ named, limits string }
+
+func (j *Judge) peersOf(d *daemon) peerGroup {
+	place := j.placeOf(d)
+	return peerGroup{diskClass{place.Class, d.disk.Class}, place.Domain}
+}
 
 // examineDisks charges the disks that hang, and those that are much slower than their peers.
 func (j *Judge) examineDisks(now int64) {
@@ -83,6 +104,7 @@ func (j *Judge) examineDisks(now int64) {
 			c.kind = HungDisk
 			c.evidence = fmt.Sprintf("its disk has not completed a write for %d s", d.disk.WaitMs/1000)
 			c.common = uint64(d.disk.WaitMs) < hungFactor*usual[peers]
+			c.useless = !c.common
 		case h.lateAt-h.lateSince >= slowFor && usual[peers] > 0 && h.meanMs >= max(uint64(slowMs), slowFactor*usual[peers]):
 			c.kind = SlowDisk
 			c.evidence = fmt.Sprintf("its disk takes %d ms for a small write, and others %d ms", h.meanMs, usual[peers])
@@ -97,7 +119,7 @@ func (j *Judge) examineDisks(now int64) {
 func (j *Judge) usualLatencyMs(now int64, group peerGroup) uint64 {
 	var all []uint64
 	for _, d := range j.roster.all {
-		if d.isOSD() && d.reporting(now) && d.disk.Class == group.class && j.placeOf(d).Domain != group.domain {
+		if own := j.peersOf(d); d.isOSD() && d.reporting(now) && own.class == group.class && own.domain != group.domain {
 			all = append(all, max(1, d.history.meanMs, uint64(latencyMs(d.disk))))
 		}
 	}

@@ -11,5 +11,6 @@
 //
 // Only OSDs and metadata daemons give evidence. The package is pure; times are nanoseconds.
 //
-// Start at Decide in judge.go, then links.go and disks.go. verdicts.go has what the leader asks.
+// Start at Decide in judge.go, then links.go, ports.go and disks.go.
+// verdicts.go has what the leader asks.
 package triage

@@ -23,8 +23,9 @@ const (
 // Cluster is what a Judge needs to know of the maps.
 type Cluster interface {
 	PlaceOf(wire.OSDID) Place
-	// Needs says why the cluster cannot do without these OSDs, or returns "".
-	Needs([]wire.OSDID) string
+	// Needs says why the cluster cannot do without these OSDs, or returns "". If they are useless, a PG
+	// that can be refilled without them does not need them.
+	Needs(osds []wire.OSDID, useless bool) string
 	// Ranks counts those that a host holds.
 	Ranks(host string) int
 	// Hosts lists those with an OSD that is up, or has only fallen silent.
@@ -32,13 +33,14 @@ type Cluster interface {
 }
 
 // Place has the names that an administrator knows.
-type Place struct{ Device, Host, Domain string }
+type Place struct{ Device, Class, Host, Domain string }
 
 // Settings are those of mon.Settings that concern the Judge.
 type Settings struct {
 	ComplaintAge int64 // for so long a complaint counts
 	Memory       int64 // and a return or a quarantine
 	Returns      int   // an OSD that returns more often is unsteady; 0: nobody gets a probation
+	WarnOnly     bool  // nothing is quarantined
 }
 
 // Kind is a kind of sickness.
@@ -61,6 +63,7 @@ type charge struct {
 	common       bool // its peers are no better
 	degraded     bool // its links lose or delay packets
 	eitherEnd    bool // the part at their other end would explain them too
+	useless      bool // it can serve no PG, so that it is as good as dead
 }
 
 // suspect is a part under a charge. It has at most one for its links, and one for itself.
@@ -90,6 +93,8 @@ type Judge struct {
 	releases  map[part]release
 	decidedAt int64
 
+	portLoadedUntil map[string]int64 // by host
+
 	unexplained      []link // bad ones that no single part explains
 	unexplainedSince int64
 	calmAt           int64 // until then the network as a whole is in doubt
@@ -99,7 +104,7 @@ type Judge struct {
 
 // New returns a Judge that knows nothing yet.
 func New(cluster Cluster, set Settings, now int64) *Judge {
-	return &Judge{cluster: cluster, set: set, since: now, releases: map[part]release{},
+	return &Judge{cluster: cluster, set: set, since: now, releases: map[part]release{}, portLoadedUntil: map[string]int64{},
 		roster: roster{byID: map[daemonID]*daemon{}, byHost: map[string][]*daemon{}}}
 }
 
@@ -117,6 +122,10 @@ func (j *Judge) Decide(now int64) {
 	j.decidedAt = now
 	j.roster.expire(now, j.set.ComplaintAge)
 	maps.DeleteFunc(j.releases, func(_ part, r release) bool { return now-r.at > j.set.Memory })
+	maps.DeleteFunc(j.portLoadedUntil, func(_ string, until int64) bool { return now >= until })
+	for _, d := range j.roster.all { // the other end may have reported its load since
+		j.discountLoad(now, d)
+	}
 	j.examineLinks(now)
 	j.examineDisks(now)
 	j.examineHome(now)
@@ -198,13 +207,16 @@ func (j *Judge) sentence(now int64, s *suspect) {
 	if s.common && !s.quarantined {
 		s.obstacle = "most other disks are slow too"
 	} else {
-		s.obstacle = j.obstacle(s.part)
+		s.obstacle = j.obstacle(s.part, s.useless && s.chargedAt == now)
 	}
 	s.quarantined = s.obstacle == ""
 }
 
 // obstacle says why p cannot be out of service beside the parts that are, or returns "".
-func (j *Judge) obstacle(p part) string {
+func (j *Judge) obstacle(p part, useless bool) string {
+	if j.set.WarnOnly {
+		return `the setting quarantine is "warn"`
+	}
 	osds := j.osdsOf(p)
 	if len(osds) == 0 {
 		return ""
@@ -212,6 +224,7 @@ func (j *Judge) obstacle(p part) string {
 	for _, s := range j.suspects {
 		if s.quarantined {
 			osds = append(osds, j.osdsOf(s.part)...)
+			useless = useless && s.useless
 		}
 	}
 	domain := j.cluster.PlaceOf(osds[0]).Domain
@@ -219,7 +232,7 @@ func (j *Judge) obstacle(p part) string {
 		return "at most one failure domain is taken out"
 	}
 	slices.Sort(osds)
-	return j.cluster.Needs(slices.Compact(osds))
+	return j.cluster.Needs(slices.Compact(osds), useless)
 }
 
 // quarantineOf returns the quarantined part that d belongs to, or nil.

@@ -132,6 +132,7 @@ func (j *Judge) blame(now int64, links []link) bool {
 	c := charge{kind: Network, subject: j.nameOf(best.member, best.scope), evidence: j.describe(links)}
 	c.degraded = anyDegraded
 	c.eitherEnd = candidates[0].member != candidates[len(candidates)-1].member
+	c.useless = !c.eitherEnd && j.unreachable(now, best.part)
 	switch {
 	case c.degraded && c.eitherEnd:
 		c.confirmAfter = confirmLossAtAnEnd
@@ -147,6 +148,24 @@ func (j *Judge) blame(now int64, links []link) bool {
 	}
 	j.charge(now, best.part, c)
 	return true
+}
+
+// unreachable reports whether the OSDs of p are probed from outside, and none of those probes is answered.
+func (j *Judge) unreachable(now int64, p part) (probed bool) {
+	for _, from := range j.roster.all {
+		if !from.reporting(now) || j.contains(p, from) {
+			continue
+		}
+		for _, s := range from.links {
+			if to := j.roster.find(s.Peer); to != nil && to.isOSD() && j.contains(p, to) {
+				if s.SilentMs < silentMs {
+					return false
+				}
+				probed = true
+			}
+		}
+	}
+	return probed
 }
 
 // standsForItsHost reports whether d fails to reach just one other host. In a large cluster it is the
@@ -176,7 +195,7 @@ func (j *Judge) cost(c candidate) []int {
 	}
 	return []int{
 		count(s == nil || !s.quarantined),
-		count(j.obstacle(c.part) != ""),
+		count(j.obstacle(c.part, false) != ""),
 		count(s == nil),
 		int(c.scope),
 		count(c.scope != oneDaemon && c.member.host == j.home),

@@ -89,7 +89,7 @@ func (j *Judge) maySeekLeader(now int64, i wire.Instance) bool {
 func (j *Judge) KeepDown(now int64, i wire.Instance, returning, probes bool) string {
 	d := j.roster.find(i)
 	if returning && j.quarantineOf(d) == nil {
-		if doubt := j.doubtAbout(now, d); doubt != "" && probes && j.obstacle(daemonPart(d)) == "" {
+		if doubt := j.doubtAbout(now, d); doubt != "" && probes && j.obstacle(daemonPart(d), false) == "" {
 			return doubt
 		}
 		j.countReturn(now, d)

@@ -79,7 +79,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		return r.DumpSessions(), nil
 	}))
 	reg.Register("client-levels", ask(func(*mds.Rank, json.RawMessage) (any, error) { return d.clientLevels(), nil }))
-	reg.Register("client-clocks", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.ClientClocks(), nil }))
+	reg.Register("client-clocks", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return d.clientClocks(r), nil }))
 	reg.Register("caps", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpCaps(word(args)) }))
 	reg.Register("locks", ask(func(_ *mds.Rank, args json.RawMessage) (any, error) { return d.dumpLocks(word(args)) }))
 	reg.Register("why", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return d.waits(word(args)) }))

@@ -110,6 +110,7 @@ func (d *Daemon) beacon(seq uint64, sent int64) {
 	}
 	d.lease.Store(sent + d.grace())
 	d.noteFormerLease(ack)
+	d.noteAgreedTime(ack)
 	if ack.Rank != wire.NoRank && ack.State < m.State && m.State <= uint8(clustermap.RankActive) {
 		// Clients wait for that state in the map, and a change of leader may have lost the proposal.
 		time.AfterFunc(repeatState, d.beaconNow)

@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/agreedtime"
 	"github.com/capstan-fs/capstan/internal/base/boottime"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
@@ -117,7 +118,8 @@ type Daemon struct {
 	said    *wire.MDSBeacon // the last beacon, and when the core was asked for it: of beacons alone
 	saidAt  time.Time
 	lease   atomic.Int64 // answers may leave until then
-	freeing atomic.Bool  // somebody is about to let go what waited for it
+	agreed  agreedtime.Reference
+	freeing atomic.Bool // somebody is about to let go what waited for it
 
 	formerLeaseEnd atomic.Int64 // of earlier holders of its rank; 0: unknown
 

@@ -154,7 +154,8 @@ func (d *Daemon) step(ev mds.Event) {
 	}
 	ev.Now = now()
 	began := time.Now()
-	ev.Wall = wire.TimeOf(began)
+	wall, agreed := d.agreed.Correct(began, ev.Now)
+	ev.Wall, ev.WallAgreed = wire.TimeOf(wall), agreed
 	ev.Muted = ev.Now >= d.lease.Load() || ev.Now < d.quiet
 	ev.LastStepNs, ev.BusyNs = d.busy.take(ev.Now)
 	d.stats.Steps++

@@ -69,6 +69,8 @@ func (d *Daemon) begin() error {
 		d.loop(loop)
 	}
 	d.loop(d.watchFitness)
+	d.loop(d.replaceDeadMonitors)
+	d.loop(d.watchClocks)
 	d.loop(func() { d.disk.Run(d.ctx, d.cfg.Dir, "", d.log) })
 	d.joining.Store(!d.votes()) // also one that was stopped before it voted
 	d.loop(d.watchQuorum)

@@ -135,9 +135,10 @@ func (d *Daemon) known(c *msgr.Conn) *conn {
 
 // step runs the core and does what it wants; with mu held.
 func (d *Daemon) step(ev mon.Event) {
-	d.leader.SetUnixTime(time.Now().Unix())
+	d.leader.SetUnixTime(d.timeOfDay().Unix())
 	eff := d.leader.Step(d.now(), ev)
 	for _, s := range eff.Send {
+		d.stampTime(s.Msg)
 		if cn := d.conns[s.To]; cn != nil {
 			_ = cn.c.Send(s.Tid, s.Msg) // a connection that broke asks again on its next one
 			d.flush[cn] = struct{}{}
@@ -252,6 +253,8 @@ func (d *Daemon) ticker() {
 			if d.leader != nil {
 				d.step(mon.Tick{})
 				d.flushAll(nil)
+			} else {
+				d.fenceAges.Follow(d.cfg.Settings, d.now(), d.fsm.now())
 			}
 			d.mu.Unlock()
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/agreedtime"
 	"github.com/capstan-fs/capstan/internal/base/diskprobe"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
 	"github.com/capstan-fs/capstan/internal/shell/access"
@@ -148,8 +149,12 @@ type Daemon struct {
 	encoded encodings
 	reports int // under way
 
-	raftTerm uint64 // in which leader took office
-	clock    listeningClock
+	raftTerm  uint64 // in which leader took office
+	clock     listeningClock
+	fenceAges mon.FenceAges
+
+	started time.Time
+	agreed  agreedtime.Reference // by uptime
 
 	events eventQueue
 
@@ -167,10 +172,10 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, wrap(err)
 	}
-	d := &Daemon{log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1), unfit: make(chan string),
+	d := &Daemon{started: time.Now(), log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1), unfit: make(chan string),
 		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
 	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Dir: cfg.Dir, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime,
-		AdmitServer: cfg.AdmitServer, Log: cfg.Log})
+		AdmitServer: cfg.AdmitServer, Now: d.timeOfDay, Log: cfg.Log})
 	l := cfg.Listener
 	if l == nil {
 		var err error
@@ -340,6 +345,7 @@ func (d *Daemon) takeOffice() error {
 	d.mu.Lock()
 	d.term++
 	d.raftTerm, d.leader = raftTerm, leader
+	leader.SetFenceAges(&d.fenceAges)
 	leader.Tune(d.cfg.Settings) // they may have changed meanwhile
 	close(d.lead)
 	d.lead = make(chan struct{})

@@ -364,3 +364,72 @@ func TestBadProbesAloneDoNotConvictAnOSDThatIsLateForANewLeader(t *testing.T) {
 		})
 	}
 }
+
+// traffic has the selected hosts move so many MiB/s, and at their best 100.
+func traffic(s selection, mib, probesMiB uint64) func(*daemon) wire.PortState {
+	return func(d *daemon) wire.PortState {
+		if !s(d) {
+			return wire.PortState{}
+		}
+		return wire.PortState{BytesPerSecond: mib << 20, PeakBytesPerSecond: 100 << 20, ProbeBytesPerSecond: probesMiB << 20}
+	}
+}
+
+func TestAFullPortIsNoBrokenLink(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault fault
+		down  selection
+	}{
+		"it carries its usual rate": {fault{lossy: towards(host(2)), port: traffic(host(2), 90, 0)}, nobody},
+		"it carries little":         {fault{lossy: towards(host(2)), port: traffic(host(2), 10, 0)}, host(2)},
+		"it carries only probes":    {fault{lossy: towards(host(2)), port: traffic(host(2), 30, 10)}, host(2)},
+		"it is silent":              {fault{silent: towards(host(2)), port: traffic(host(2), 90, 0)}, host(2)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, small)
+			w.inject(c.fault)
+			w.run(30)
+			w.wantDown(c.down)
+		})
+	}
+}
+
+func TestTheLoadOfOthersReleasesNobody(t *testing.T) {
+	w := newWorld(t, small)
+	w.inject(fault{lossy: between(host(2), everybody)})
+	w.run(12)
+	w.fault.port = traffic(either(host(0), host(1)), 90, 0)
+	w.run(60)
+	w.wantDown(host(2))
+}
+
+func TestTheMapDecidesTheClassOfADisk(t *testing.T) {
+	w := newWorld(t, shape{hosts: 3, disks: 2, class: "ssd"})
+	w.command("osd", "crush", "class", "2", "hdd")
+	w.inject(hung(port(1, 1)))
+	w.run(7)
+	w.wantDown(nobody)
+}
+
+func TestQuarantineMayOnlyWarn(t *testing.T) {
+	w := newWorld(t, small)
+	w.noQuarantine = true
+	w.elect()
+	w.inject(hung(port(2, 1)))
+	w.run(20)
+	w.wantDown(nobody)
+	w.wantFinding(triage.HungDisk, "osd.4 on host2", "the setting quarantine")
+}
+
+// The second server is unreachable before the first is back in any PG.
+func TestTwoServersThatAreSickInTurn(t *testing.T) {
+	w := newWorld(t, small)
+	w.inject(fault{silent: towards(host(1))})
+	w.run(12)
+	w.wantDown(host(1))
+	clear(w.downs)
+	w.inject(fault{silent: towards(host(2))})
+	w.run(25)
+	w.wantDown(host(2))
+	w.wantMembers(2)
+}

@@ -32,6 +32,7 @@ type fault struct {
 	lossy  func(from, to *daemon) bool
 	disk   func(d *daemon, sinceMs uint32) wire.DiskState
 	dead   func(d *daemon) bool
+	port   func(d *daemon) wire.PortState
 	// unheard daemons run, but their connection to the monitor is stuck.
 	unheard func(d *daemon) bool
 }
@@ -61,6 +62,8 @@ type world struct {
 	faultAt int64
 	downs   map[wire.OSDID]int // how often each was marked down
 	yielded bool
+
+	noQuarantine bool
 }
 
 func newWorld(t *testing.T, s shape) *world {
@@ -108,6 +111,7 @@ func (w *world) apply(c mon.Change) {
 func (w *world) elect() {
 	set := mon.Defaults()
 	set.BalanceWait = 0
+	set.NoQuarantine = w.noQuarantine
 	w.leader = mon.NewLeader(set, w.now, w.state, false)
 	w.leader.SetAddr("10.0.0.0:6789")
 }
@@ -193,6 +197,9 @@ func (w *world) speak(d *daemon) {
 	if d.port > 0 && w.fault.disk != nil {
 		report.Disk = w.fault.disk(d, uint32((w.now-w.faultAt)/1e6))
 	}
+	if w.fault.port != nil {
+		report.Port = w.fault.port(d)
+	}
 	report.Disk.Class = w.class
 	if plan, ok := w.send(d, report).(*wire.ProbePlan); ok {
 		d.follow(plan)
@@ -252,9 +259,10 @@ func (w *world) propose(pg wire.PGID) {
 		cas.DropMembers = cfg.InSync[i : i+1]
 		cas.Silent = true
 	}
+	stuck := slices.ContainsFunc(cfg.InSync, func(mb clustermap.Member) bool { return cut(mb.ID) })
 	for _, id := range m.UpSet(pg) {
 		switch mb := (clustermap.Member{ID: id, UUID: m.OSDs[id].UUID}); {
-		case cfg.Has(mb) || cut(id):
+		case cfg.Has(mb) || cut(id) || stuck:
 		case cfg.HasLearner(mb):
 			cas.AddMembers = append(cas.AddMembers, mb)
 		default:

@@ -45,7 +45,7 @@ func (t *Times) lock(s *session.Session) *queue {
 
 // Accessed records a read: always with strict, else by the relatime rule.
 func (t *Times) Accessed(in *inode.Inode, strict bool) {
-	now := wire.TimeOf(time.Now())
+	now := in.Wall()
 	due := strict || in.Attr.AtimeDue(now)
 	if !due && in.Knows(wire.MaskFile) { // without current times the rank decides
 		return

@@ -3,7 +3,6 @@ package delegation
 import (
 	"cmp"
 	"syscall"
-	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -89,7 +88,7 @@ func MakesInode(op wire.Op) bool { return op >= wire.OpCreate && op <= wire.OpSy
 // start queues a request and applies its outcome. Without a call, either the journal is behind and
 // full says what to wait for, or there is no inode number.
 func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.Call, full <-chan struct{}) {
-	s, now, creates := p.dir.At, wire.TimeOf(time.Now()), MakesInode(r.Op)
+	s, now, creates := p.dir.At, m.Env.Wall(), MakesInode(r.Op)
 	if creates {
 		p.in = m.Inodes.Blank(o)
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/usage"
 	"github.com/capstan-fs/capstan/client/internal/writeback"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // WriteFlags qualify a write.
@@ -290,7 +289,7 @@ func StoredPages(in *inode.Inode, r extent.Range) {
 		in.Wrote(r)
 	} else if in.Cap.ID() != 0 {
 		// The time can only be flushed under Fw. Asking for it also makes others drop their pages.
-		in.WroteLate(wire.TimeOf(time.Now()))
+		in.WroteLate(in.Wall())
 		in.Activate()
 	}
 }

@@ -103,7 +103,7 @@ func (in *Inode) NoteOwnChange(made bool) {
 
 // PredictCtime ends each prediction, and mirrors its result.
 func (in *Inode) PredictCtime(now wire.Time) {
-	in.Attr.Ctime = wire.MaxTime(in.Attr.Ctime, now)
+	in.Attr.Ctime = wire.NextCtime(in.Attr.Ctime, now)
 	in.OwnCtime = in.Attr.Ctime
 	in.Save()
 }

@@ -2,7 +2,6 @@ package inode
 
 import (
 	"syscall"
-	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
@@ -184,7 +183,7 @@ func (in *Inode) Wrote(r extent.Range) {
 		in.Attr.Size = r.End
 		grown = wire.SetSize
 	}
-	in.touch(wire.TimeOf(time.Now()))
+	in.touch(in.Wall())
 	in.MarkDirty(grown)
 }
 
@@ -209,6 +208,9 @@ func (in *Inode) MarkSparse() {
 	}
 }
 
+// Wall returns the time for a change or an access.
+func (in *Inode) Wall() wire.Time { return in.table.Env.Wall() }
+
 // touch gives the times of a write. An mtime in the future comes back to now. Beside other writers
 // that holds only for one that was set, since theirs may come from a clock that is ahead.
 func (in *Inode) touch(now wire.Time) {
@@ -216,7 +218,7 @@ func (in *Inode) touch(now wire.Time) {
 	if a.Ctime.Before(a.Mtime) || now.Before(a.Mtime) && in.Cap.Implemented().Has(caps.FileExcl) {
 		a.Mtime, in.TimeSeq = now, in.TimeSeq+1
 	}
-	a.Mtime, a.Ctime = wire.MaxTime(a.Mtime, now), wire.MaxTime(a.Ctime, now)
+	a.Mtime, a.Ctime = wire.MaxTime(a.Mtime, now), wire.NextCtime(a.Ctime, now)
 }
 
 // MarkDirty records a local change of mtime, ctime and the attributes in also.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
@@ -68,7 +67,7 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 		if err := in.AdmitAttrs(o, in.Attr.Size); err != nil {
 			return inode.Attr{}, err
 		}
-		in.SetTimesLocally(set, to, wire.TimeOf(time.Now()))
+		in.SetTimesLocally(set, to, n.Env.Wall())
 		n.Atimes.Carry(in, set)
 	default:
 		if set&wire.SetTimes != 0 { // the mtime of earlier writes would overwrite the new one

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/internal/base/agreedtime"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 )
@@ -51,6 +52,8 @@ type Env struct {
 	Reached author.Reached
 
 	mount lock.Mount
+
+	clusterTime agreedtime.Reference
 
 	order       atomic.Uint64
 	lastRequest atomic.Uint64

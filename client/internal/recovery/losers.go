@@ -1,8 +1,6 @@
 package recovery
 
 import (
-	"time"
-
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/session"
@@ -29,7 +27,7 @@ func (r *reclaim) loserOf(ch *strandedChange) loser {
 // stopLosers keeps them from destroying what exists by now. It leaves out those that have lost a lock:
 // they change nothing until they close that file, which tells them that all their unsynced work is lost.
 func (r *reclaim) stopLosers() {
-	now := wire.TimeOf(time.Now())
+	now := r.Env.Wall()
 	stopped := map[author.Author]bool{} // at most one for each loser
 	for x := range r.losers {
 		if !stopped[x.by] && len(r.Env.Holders.LostBy(x.by)) > 0 {

@@ -70,6 +70,6 @@ func (s *Session) onRenewAck(m *wire.RenewAck) {
 	if lapsed {
 		s.set.Cache.Lapsed(s, m.Stale)
 	}
-	s.extend(sent, m.Wall)
+	s.extend(sent, m.Wall, m.WallAgreed)
 	s.set.Wake(lapsed)
 }

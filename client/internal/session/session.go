@@ -138,7 +138,7 @@ func (s *Session) onOpened(o *op.Op, m *wire.SessionOpened) {
 	s.Holder, s.previous = m.RankInstance, wire.Instance{}
 	s.save()
 	s.Validity, s.renewed = int64(m.ValidityMs)*int64(time.Millisecond), s.openSent
-	s.extend(s.openSent, m.Wall)
+	s.extend(s.openSent, m.Wall, m.WallAgreed)
 	s.set.kernelLimit.Store(int64(m.KernelMs) * int64(time.Millisecond))
 	s.set.RaiseBarrier(m.Barrier)
 	s.set.Cache.Opened(s, m)
@@ -173,9 +173,12 @@ func (s *Session) ready() {
 }
 
 // extend counts the validity from when the acknowledged message was sent, not from its reply.
-func (s *Session) extend(sent int64, wall wire.Time) {
+func (s *Session) extend(sent int64, wall wire.Time, agreed bool) {
 	s.Valid = max(s.Valid, sent+s.Validity)
 	s.Clock.observe(wall, sent, s.env.Now())
+	if s.Rank == 0 {
+		s.env.NoteRankTime(s.Clock.reading, agreed)
+	}
 }
 
 // patience is how many validities a retiring rank waits for a client that it has evicted, less a margin.

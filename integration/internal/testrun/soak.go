@@ -23,7 +23,7 @@ func (c *catalog) searches() []search {
 	}
 	return []search{
 		{"churn", target.jobs("churn")},
-		{"faults", target.jobs("faults", "fault-bugs", "fault-damage")},
+		{"faults", target.jobs("faults", "fault-bugs", "fault-damage", "old-cluster")},
 		{"seeds", without(c.seeded, c.flaky)},
 		{"flaky", c.flaky},
 		{"modes", inModes},

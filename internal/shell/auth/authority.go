@@ -58,6 +58,8 @@ type AuthorityConfig struct {
 	Lifetime time.Duration // of certificates; 0: 30 days
 	Log      zerolog.Logger
 
+	Now func() time.Time // for the dates of certificates and tokens; nil: this host's clock
+
 	// AdmitServer, if set, judges the fingerprints of the secrets that encrypt a joining server.
 	AdmitServer func(diskSecrets []string) error
 }
@@ -85,6 +87,9 @@ type keyMaps struct {
 // NewAuthority also returns the network that the monitor must use in place of its own.
 func NewAuthority(network msgr.Network, cfg AuthorityConfig) (*Authority, msgr.Network) {
 	cfg.Lifetime = cmp.Or(cfg.Lifetime, defaultLifetime)
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	a := &Authority{cfg: cfg, mon: cfg.Monitor, file: keyMapFile{path: filepath.Join(cfg.Dir, "keymap"), log: cfg.Log}}
 	n, ok := network.(*Network)
 	if !ok {
@@ -176,7 +181,7 @@ func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
 }
 
 func (a *Authority) commit(e keyring.Edit) error {
-	e.Now = time.Now().UnixMicro()
+	e.Now = a.cfg.Now().UnixMicro()
 	if _, err := a.mon.Ring().Apply(&e); err != nil { // keeps refused edits out of the log
 		return err
 	}
@@ -193,7 +198,7 @@ func (a *Authority) addKey(id wire.Identity, public []byte) (Issued, error) {
 	if err := a.commit(keyring.Edit{AddKey: &keyring.Key{Identity: id, Public: public}}); err != nil {
 		return Issued{}, err
 	}
-	return issue(a.mon.Ring(), public, a.cfg.Lifetime)
+	return issue(a.mon.Ring(), public, a.cfg.Now(), a.cfg.Lifetime)
 }
 
 // addHostKey is addKey under a free name. Hosts may share a name, and one may be enrolled again.
@@ -238,7 +243,7 @@ func (a *Authority) answer(cert *x509.Certificate, req request) verdict {
 	case req.Exchange != 0:
 		return a.exchange(ring, k, req)
 	}
-	issued, err := issue(ring, k.Public, a.cfg.Lifetime)
+	issued, err := issue(ring, k.Public, a.cfg.Now(), a.cfg.Lifetime)
 	if err != nil {
 		return refuse(busy, "%v", err)
 	}
@@ -256,7 +261,7 @@ func (a *Authority) enrol(req request, from net.Addr) verdict {
 	tokens, hash := a.mon.Ring().Tokens, sha256.Sum256(req.Secret)
 	i := slices.IndexFunc(tokens, func(t keyring.Token) bool { return t.Hash == hash })
 	switch {
-	case i < 0 || tokens[i].Expires <= time.Now().UnixMicro():
+	case i < 0 || tokens[i].Expires <= a.cfg.Now().UnixMicro():
 		return refuse(denied, "the join token has expired or was revoked: `capstan auth token` on a server prints a new one")
 	case tokens[i].ClientOnly && req.Role != wire.RoleClient:
 		return refuse(denied, "the join token is for clients only: join with --client")

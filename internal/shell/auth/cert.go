@@ -85,12 +85,12 @@ func (i Issued) all() []Issued {
 }
 
 // issue signs a certificate with each CA for the ring's key with this public half.
-func issue(r *keyring.Ring, public []byte, lifetime time.Duration) (Issued, error) {
+func issue(r *keyring.Ring, public []byte, now time.Time, lifetime time.Duration) (Issued, error) {
 	k, ok := r.ByPublic(public)
 	if !ok {
 		return Issued{}, errors.New("the key was revoked")
 	}
-	issued, err := sign(r.CACert, r.CAKey, k, lifetime)
+	issued, err := sign(r.CACert, r.CAKey, k, now, lifetime)
 	if err != nil || r.Next == nil {
 		return issued, err
 	}
@@ -98,17 +98,16 @@ func issue(r *keyring.Ring, public []byte, lifetime time.Duration) (Issued, erro
 		pair := nextPair(r.Next, k.Identity.Key)
 		k.Public, k.Private = pair.Public, pair.Private
 	}
-	next, err := sign(r.Next.Cert, r.Next.Key, k, lifetime)
+	next, err := sign(r.Next.Cert, r.Next.Key, k, now, lifetime)
 	issued.Next, next.Private = &next, k.Private
 	return issued, err
 }
 
-func sign(caCert, caKey []byte, k keyring.Key, lifetime time.Duration) (Issued, error) {
+func sign(caCert, caKey []byte, k keyring.Key, now time.Time, lifetime time.Duration) (Issued, error) {
 	ca, err := x509.ParseCertificate(caCert)
 	if err != nil || len(caKey) != ed25519.SeedSize {
 		return Issued{}, errors.New("the cluster's CA is damaged")
 	}
-	now := time.Now()
 	cert := &x509.Certificate{
 		Subject: pkix.Name{CommonName: k.Identity.Name}, URIs: []*url.URL{identityURI(k.Identity)},
 		NotBefore: now.Add(-clockSlack), NotAfter: now.Add(lifetime),
@@ -197,7 +196,10 @@ func statedIdentity(cert *x509.Certificate) (*wire.Identity, error) {
 
 // checkDates compares a certificate with the local clock, which the error calls whose.
 func checkDates(cert *x509.Certificate, whose string) error {
-	now := time.Now()
+	return checkDatesAt(time.Now(), cert, whose)
+}
+
+func checkDatesAt(now time.Time, cert *x509.Certificate, whose string) error {
 	if !now.Before(cert.NotBefore) && !now.After(cert.NotAfter) {
 		return nil
 	}

@@ -75,6 +75,20 @@ func withQuorum(t *testing.T, test func(*testing.T, *quorum)) {
 	})
 }
 
+func TestARestartedMonitorWithoutAQuorumGivesABackup(t *testing.T) {
+	withQuorum(t, func(t *testing.T, q *quorum) {
+		time.Sleep(time.Second)
+		q.stop("a", "b", "c")
+		q.launch("a")
+		time.Sleep(5 * time.Second)
+		index, state, err := q.running["a"].StateForBackup()
+		check(t, err)
+		if index == 0 || state.Keys == nil || len(state.Mon.Mons) != 3 || state.OSD.Epoch != 1 {
+			t.Errorf("the backup has index %d and the state %+v", index, state)
+		}
+	})
+}
+
 func (q *quorum) ctx() context.Context {
 	ctx, cancel := context.WithTimeout(q.t.Context(), time.Minute)
 	q.t.Cleanup(cancel)

@@ -57,7 +57,7 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 	case a.mon.Ring() == nil:
 		err = keyring.ErrOpen
 	case is("ls", 0):
-		reply.Entries = entries(a.mon.Ring())
+		reply.Entries = entries(a.mon.Ring(), a.cfg.Now())
 	case is("ca", 0):
 		reply.CA = caStatus(a.mon.Ring())
 	case is("ca-dependents", 0):
@@ -91,7 +91,7 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 	return json.Marshal(reply)
 }
 
-func entries(ring *keyring.Ring) []Entry {
+func entries(ring *keyring.Ring, now time.Time) []Entry {
 	at := func(micros int64) time.Time { return time.UnixMicro(micros).UTC().Truncate(time.Second) }
 	var list []Entry
 	for _, k := range ring.Keys {
@@ -105,7 +105,7 @@ func entries(ring *keyring.Ring) []Entry {
 		if t.ClientOnly {
 			e.Role = "join-client"
 		}
-		if t.Expires > time.Now().UnixMicro() {
+		if t.Expires > now.UnixMicro() {
 			list = append(list, e)
 		}
 	}
@@ -147,7 +147,7 @@ func (a *Authority) addToken(caller *wire.Identity, scope, ttlText, hashHex stri
 	if err != nil || len(hash) != sha256.Size {
 		return errors.New("the token's hash is not a SHA-256 in hexadecimal")
 	}
-	record, err := tokenRecord([sha256.Size]byte(hash), ttl, scope != "any")
+	record, err := tokenRecord([sha256.Size]byte(hash), a.cfg.Now(), ttl, scope != "any")
 	if err != nil {
 		return err
 	}

@@ -89,15 +89,27 @@ func askMonitors(ctx context.Context, inner msgr.Network, addrs []string, d dial
 		}()
 	}
 	best := answer{err: errors.New("no monitor address is known")}
+	var misdated *verdict
 	for range addrs {
 		switch a := <-answers; {
+		case a.Outcome == accepted && !a.valid():
+			misdated = &a.verdict
 		case a.Outcome == accepted || a.Final || a.Outcome == denied || len(withMons(addrs, a.Mons)) > len(addrs):
 			return a.verdict, a.err
 		case a.Outcome == busy || best.Outcome != busy && !msgr.AuthFailed(best.err):
 			best = a
 		}
 	}
+	if misdated != nil { // then this host's clock may be the wrong one, and its peers will say so
+		return *misdated, nil
+	}
 	return best.verdict, best.err
+}
+
+// valid reports false for a certificate from a monitor whose clock differs too much from this host's.
+func (v verdict) valid() bool {
+	cert, err := x509.ParseCertificate(v.Issued.Cert)
+	return err != nil || checkDates(cert, "") == nil // some answers have none
 }
 
 func askMonitor(ctx context.Context, inner msgr.Network, addr string, d dialler, req request) (v verdict, err error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"time"
 
 	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/msgr"
@@ -33,6 +34,6 @@ func Present(ctx context.Context, inner msgr.Network, addr, key string) error {
 func SignedBy(ring *keyring.Ring, k keyring.Key) (string, error) {
 	return newKey(func(public []byte) (Issued, error) {
 		k.Public = public
-		return sign(ring.CACert, ring.CAKey, k, defaultLifetime)
+		return sign(ring.CACert, ring.CAKey, k, time.Now(), defaultLifetime)
 	})
 }

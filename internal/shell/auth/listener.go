@@ -21,6 +21,9 @@ import (
 // the oldest, so that idle connections cannot lock anybody out.
 const maxHandshakes = 1024
 
+// renewalPatience is how long a handshake waits for a new certificate. Lost monitors may be silent.
+const renewalPatience = time.Second
+
 const tlsHandshakeRecord = 0x16
 
 var errAnswered = errors.New("the request was answered")
@@ -153,9 +156,11 @@ func (l *listener) open(ctx context.Context, g *msgr.Guarded) error {
 	if first != tlsHandshakeRecord {
 		return n.admitPlain(g)
 	}
-	own, err := n.credential(ctx)
+	renewing, cancel := context.WithTimeout(ctx, renewalPatience)
+	own, err := n.credential(renewing)
+	cancel()
 	if err != nil {
-		own = n.own.all() // the dialler then reports that it has expired
+		own = n.own.all() // the dialler then reports that it has expired, unless it restores the monitors
 	}
 	cfg := tlsConfig(protoStream, protoCertify)
 	cfg.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -216,7 +221,7 @@ func (n *Network) judge(chain []*x509.Certificate) (*wire.Identity, *credential,
 	if n.daemonsOnly && id.Role != wire.RoleDaemon {
 		return nil, nil, refuse(untrusted, "this port is for daemons, and key %q has the role %v", id.Name, id.Role)
 	}
-	if err := checkDates(chain[0], "the server's"); err != nil && !n.ignoresDates(id) {
+	if err := checkDatesAt(n.now(), chain[0], "the server's"); err != nil && !n.ignoresDates(id) {
 		return nil, nil, refuse(untrusted, "%v", err)
 	}
 	return id, own, v

@@ -141,6 +141,14 @@ func (n *Network) credential(ctx context.Context) (credentials, error) {
 	return n.own.get(ctx)
 }
 
+// now is the time by which certificates are judged.
+func (n *Network) now() time.Time {
+	if n.authority != nil {
+		return n.authority.cfg.Now()
+	}
+	return time.Now()
+}
+
 // ignoresDates reports whether a peer's certificate may have expired. Monitors need each other to
 // renew any certificate, their own included, so they go by the keyring alone among daemons.
 func (n *Network) ignoresDates(peer *wire.Identity) bool {

@@ -84,8 +84,10 @@ func (r *renewer) setMons(mons []clustermap.MonInfo) {
 }
 
 // lasts reports whether the certificate is valid for more than 1/part of its lifetime.
-func lasts(c *credential, part time.Duration) bool {
-	return time.Now().After(c.cert.NotBefore) && time.Until(c.cert.NotAfter) > lifetimeOf(c.cert)/part
+func lasts(c *credential, part time.Duration) bool { return lastsAt(time.Now(), c, part) }
+
+func lastsAt(now time.Time, c *credential, part time.Duration) bool {
+	return now.After(c.cert.NotBefore) && c.cert.NotAfter.Sub(now) > lifetimeOf(c.cert)/part
 }
 
 func retryInterval(c *credential) time.Duration { return min(lifetimeOf(c.cert)/10, time.Hour) }
@@ -169,7 +171,7 @@ func (r *renewer) run(attempt *renewal, old *credential) {
 // It also takes the next CA from there.
 func (r *renewer) renewLocally(a *Authority) credentials {
 	held, ring := r.all(), a.mon.Ring()
-	if cred := held.newest(); !lasts(held[0], 2) || ring != nil && ring.Newest() > cred.generation {
+	if cred := held.newest(); !lastsAt(a.cfg.Now(), held[0], 2) || ring != nil && ring.Newest() > cred.generation {
 		if err := r.take(a.answer(cred.cert, request{})); err != nil {
 			r.log.Debug().Err(err).Msg("certificate not renewed yet")
 		}

@@ -40,7 +40,7 @@ func (s *Seed) AddKey(id wire.Identity) (string, error) {
 		if err := s.apply(keyring.Edit{AddKey: &keyring.Key{Identity: id, Public: public}}); err != nil {
 			return Issued{}, err
 		}
-		return issue(s.ring, public, s.Lifetime)
+		return issue(s.ring, public, time.Now(), s.Lifetime)
 	})
 }
 
@@ -51,7 +51,7 @@ func (s *Seed) AddToken(monAddrs []string, ttl time.Duration) (string, error) {
 		return "", err
 	}
 	t.caHash = sha256.Sum256(s.ring.CACert)
-	record, err := tokenRecord(sha256.Sum256(t.secret[:]), ttl, false)
+	record, err := tokenRecord(sha256.Sum256(t.secret[:]), time.Now(), ttl, false)
 	if err != nil {
 		return "", err
 	}

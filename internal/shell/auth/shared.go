@@ -76,6 +76,6 @@ func (a *Authority) shared(caller *wire.Identity, name, attributes string, fetch
 			return Issued{}, nil, err
 		}
 	}
-	issued, err := issue(a.mon.Ring(), k.Public, a.cfg.Lifetime)
+	issued, err := issue(a.mon.Ring(), k.Public, a.cfg.Now(), a.cfg.Lifetime)
 	return issued, k.Private, err
 }

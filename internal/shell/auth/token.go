@@ -60,10 +60,9 @@ func ParseToken(s string) (t Token, err error) {
 }
 
 // tokenRecord is what the monitors keep of a token.
-func tokenRecord(hash [sha256.Size]byte, ttl time.Duration, clientOnly bool) (*keyring.Token, error) {
+func tokenRecord(hash [sha256.Size]byte, now time.Time, ttl time.Duration, clientOnly bool) (*keyring.Token, error) {
 	if ttl < time.Second || ttl > MaxTokenTTL {
 		return nil, fmt.Errorf("a join token lasts from 1 second to 365 days, not %v", ttl)
 	}
-	now := time.Now()
 	return &keyring.Token{Hash: hash, ClientOnly: clientOnly, Created: now.UnixMicro(), Expires: now.Add(ttl).UnixMicro()}, nil
 }

@@ -52,8 +52,9 @@ type Config struct {
 	MaxFileLocks    int           // of one client
 	RstatLag        time.Duration
 	SnapshotTakers  string // snapshot_takers
-	Balance         bool   // mds_balance
-	BalanceNames    int    // mds_balance_names
+	Quarantine      string
+	Balance         bool // mds_balance
+	BalanceNames    int  // mds_balance_names
 	FreezeBudget    time.Duration
 	FreezeNames     int
 	BalanceInterval time.Duration

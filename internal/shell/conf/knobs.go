@@ -63,6 +63,8 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.MaxFileLocks }},
 	{Name: "snapshot_takers", Group: "Daemons", Def: "owners", OneOf: []string{"owners", "root"}, Doc: "Who may take snapshots and set schedules: `owners` of directories and root, or only `root`.",
 		field: func(c *Config) any { return &c.SnapshotTakers }},
+	{Name: "quarantine", Group: "Daemons", Def: "on", OneOf: []string{"on", "warn"}, Doc: "Whether the monitors take half-broken disks and servers out of service (`on`), or only `warn`.",
+		field: func(c *Config) any { return &c.Quarantine }},
 	{Name: "mds_rstat_lag", Group: "Times", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Delay before recursive statistics propagate upward. Reading them propagates at once. Shorter delays write more journal.",
 		field: func(c *Config) any { return &c.RstatLag }},
 	{Name: "mds_balance", Group: "Balancing", Def: "true", Doc: "Move directories from busy ranks to idle ones. Rank 0's daemon decides.",

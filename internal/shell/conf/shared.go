@@ -24,6 +24,7 @@ var shared = map[string]Scope{
 	"osd_drop_grace": live("mon"),
 	"osd_out_after":  live("mon"),
 	"balance_every":  live("mon"),
+	"quarantine":     live("mon"),
 
 	"recovery_rate": live("osd"),
 	"ec_after":      live("osd"),

@@ -41,13 +41,14 @@ type target struct {
 
 type prober struct {
 	Config
+	port    port
 	targets map[wire.ProbeTarget]*target
 	running sync.WaitGroup
 }
 
 // Run probes and reports until ctx ends.
 func Run(ctx context.Context, cfg Config) {
-	p := &prober{Config: cfg, targets: map[wire.ProbeTarget]*target{}}
+	p := &prober{Config: cfg, port: port{addr: cfg.Self.Addr}, targets: map[wire.ProbeTarget]*target{}}
 	defer p.running.Wait()
 	for last := time.Now(); ; {
 		stoodStill := time.Since(last) > 2*reportEvery
@@ -69,7 +70,7 @@ func Run(ctx context.Context, cfg Config) {
 
 // report does not count a standstill of this process as the silence of its peers.
 func (p *prober) report(stoodStill bool) *wire.ProbeReport {
-	m := &wire.ProbeReport{Name: p.Name, Addr: p.Self.Addr}
+	m := &wire.ProbeReport{Name: p.Name, Addr: p.Self.Addr, Port: p.port.state()}
 	if p.Disk != nil && !stoodStill {
 		m.Disk = p.Disk()
 	}
@@ -117,6 +118,7 @@ func Accept(others func(*msgr.Conn) msgr.Handler) func(*msgr.Conn) msgr.Handler 
 type echo struct{}
 
 func (echo) Frames(c *msgr.Conn, batch []msgr.Frame) {
+	probeBytes.Add(uint64(len(batch) * len(padding)))
 	for i := range batch {
 		if m, ok := batch[i].Msg.(*wire.Probe); !ok || c.Send(0, m) != nil {
 			c.Close()

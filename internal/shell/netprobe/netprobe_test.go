@@ -85,3 +85,24 @@ func TestHistoryCountsWhatIsRecent(t *testing.T) {
 		}
 	})
 }
+
+func TestAPortRemembersItsPeakForAboutADay(t *testing.T) {
+	var m portMeter
+	counts := portCounts{at: time.Unix(1, 0)}
+	after := func(d time.Duration, received, sent uint64) wire.PortState {
+		counts.at = counts.at.Add(d)
+		counts.received += received
+		counts.sent += sent
+		counts.probes += 2
+		return m.add(counts)
+	}
+	after(0, 1e9, 1e9)
+	if got, want := after(2*time.Second, 200, 600), (wire.PortState{BytesPerSecond: 300, PeakBytesPerSecond: 300, ProbeBytesPerSecond: 1}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	for _, want := range []uint64{300, 0} {
+		if got := after(peakPeriod+time.Second, 0, 0).PeakBytesPerSecond; got != want {
+			t.Errorf("the peak is %d, want %d", got, want)
+		}
+	}
+}

@@ -11,8 +11,9 @@ import (
 
 const (
 	probeEvery = time.Second
-	// After a loss, probes follow each other closely for a while, so that its share is soon known.
-	hastyEvery = 25 * time.Millisecond
+	// After a loss, probes follow each other closely for a while, so that its share is soon known. Much
+	// closer ones would keep the queue of a slow port full by themselves.
+	hastyEvery = 75 * time.Millisecond
 	hastyFor   = 2 * time.Second
 
 	probeTimeout = 4 * time.Second
@@ -68,6 +69,7 @@ func (p *path) probeOnOneConnection(ctx context.Context) {
 	for dialed := time.Now(); time.Since(dialed) < connectionLasts; {
 		p.expect()
 		sent := time.Now()
+		probeBytes.Add(uint64(len(padding)))
 		if c.SendNow(0, &wire.Probe{}, padding) != nil || !answers.await(ctx) {
 			return
 		}

@@ -97,7 +97,7 @@ func (t *Tree) Unlink(ent *update.Entry, dn *cache.Dentry, in *cache.Inode) {
 
 // Touch records a change of an inode's links.
 func Touch(in *cache.Inode, now wire.Time) {
-	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, now)
+	in.Rec.Ctime = wire.NextCtime(in.Rec.Ctime, now)
 	in.Rec.Change++
 }
 
@@ -109,7 +109,7 @@ func (t *Tree) TouchDirAt(d *cache.Dir, when wire.Time) {
 	var latest wire.Time // a fragment's may be ahead of its directory's, if a client's clock is behind
 	for at := d; at != nil; at = at.FragOf() {
 		h := &at.Header
-		h.Mtime, h.Ctime = when, wire.MaxTime(h.Ctime, when)
+		h.Mtime, h.Ctime = when, wire.NextCtime(h.Ctime, when)
 		latest = wire.MaxTime(latest, h.Ctime)
 		h.RCtime = wire.MaxTime(h.RCtime, latest)
 		h.Change++

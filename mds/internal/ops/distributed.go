@@ -53,7 +53,7 @@ func (s *Server) CommitAttrs(q *request.Request) { s.commitAttrs(q, s.Updates.Be
 
 func (s *Server) commitAttrs(q *request.Request, ent *update.Entry) {
 	in := q.In
-	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, s.Env.Wall)
+	in.Rec.Ctime = wire.NextCtime(in.Rec.Ctime, s.Env.Wall)
 	ent.AddEdit(in)
 	if in.IsDir() && q.Op == wire.OpSetattr {
 		ent.AddHeader(in.Dir())

@@ -1,8 +1,6 @@
 package rstat
 
 import (
-	"math"
-
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -82,17 +80,10 @@ func (s *Tracker) advance(d *cache.Dir) {
 		if !s.MixedFormats {
 			h.RChange++
 		}
-		if h.RCtime.Sec > s.d.Env.Wall.Sec+1 && h.RCtime.Sec < math.MaxInt64 {
-			h.RCtime = nextNanosecond(h.RCtime)
+		if now := s.d.Env.Wall; h.RCtime.Sec > now.Sec+1 {
+			h.RCtime = wire.NextCtime(h.RCtime, now)
 		}
 	}
-}
-
-func nextNanosecond(t wire.Time) wire.Time {
-	if t.Nsec >= 999_999_999 {
-		return wire.Time{Sec: t.Sec + 1}
-	}
-	return wire.Time{Sec: t.Sec, Nsec: t.Nsec + 1}
 }
 
 // replace makes d count other statistics for a subdirectory.

@@ -61,6 +61,7 @@ func (t *Table) create(m OpenRequest) {
 func (t *Table) sendOpened(s *Session, tid uint64) {
 	m, stamp := t.Host.Greeting(s)
 	m.Wall = t.Env.Wall
+	m.WallAgreed = t.Env.WallAgreed
 	m.ValidityMs, m.KernelMs = uint32(t.Times.Validity/1e6), uint32(t.Times.Kernel()/1e6)
 	m.Barrier = t.Store.Barrier()
 	if a := t.Absences.InheritedBy(s); a != nil && a.Local {
@@ -106,7 +107,8 @@ func (t *Table) Renew(s *Session, m *wire.Renew) {
 	}
 	stale := s.State() == Stale
 	t.on(s, sessiontable.OnRenewal)
-	t.Send(s, s.unmarkedAt, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: stale, Wall: t.Env.Wall})
+	t.Send(s, s.unmarkedAt, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: stale, Wall: t.Env.Wall,
+		WallAgreed: t.Env.WallAgreed})
 	if stale {
 		t.Caps.Resend(s)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/tolerance"
 	"github.com/capstan-fs/capstan/internal/triage"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -126,19 +127,14 @@ func (v view) pgReasons() (reasons []Reason) {
 	stops := func(mb clustermap.Member) bool { return stopping[mb.ID] && m.IsUp(mb) }
 	blocked, example, touched := map[uint32]int{}, map[uint32]wire.PGID{}, false
 	lasting := map[uint32]bool{}
+	after := tolerance.After(m, nil, tolerance.Loss{OSDs: v.osds()})
 	for _, pg := range m.PGIDs() {
 		cfg := m.PGs[pg]
 		if !slices.ContainsFunc(cfg.InSync, stops) && !slices.ContainsFunc(cfg.Learners, stops) {
 			continue
 		}
-		left := 0
-		for _, mb := range cfg.InSync {
-			if m.IsUp(mb) && !stops(mb) {
-				left++
-			}
-		}
 		touched = true
-		if left < m.Pools[pg.Pool].MinSize {
+		if !after.Writable(pg) {
 			if blocked[pg.Pool]++; blocked[pg.Pool] == 1 {
 				example[pg.Pool] = pg
 			}
@@ -206,7 +202,7 @@ func (c *Cluster) rankReasons(ctx context.Context, v view) ([]Reason, error) {
 }
 
 func (v view) rankReasons(sick []triage.Finding) (reasons []Reason) {
-	held, vacant, standbys := 0, 0, 0
+	held, vacant := 0, 0
 	for _, r := range slices.Sorted(maps.Keys(v.fs.Ranks)) {
 		switch in := v.fs.Ranks[r]; {
 		case !v.fs.Wanted(r) || in.State == clustermap.RankDamaged:
@@ -221,15 +217,16 @@ func (v view) rankReasons(sick []triage.Finding) (reasons []Reason) {
 		}
 	}
 	var unfit []string
+	var fit []clustermap.DaemonInfo
 	for _, d := range v.fs.Standbys {
-		switch {
-		case v.hosts(d):
-		case slices.ContainsFunc(sick, func(f triage.Finding) bool { return slices.Contains(f.MDSAddrs, d.Addr) }):
+		isSick := slices.ContainsFunc(sick, func(f triage.Finding) bool { return slices.Contains(f.MDSAddrs, d.Addr) })
+		if !isSick {
+			fit = append(fit, d)
+		} else if !v.hosts(d) {
 			unfit = append(unfit, fmt.Sprintf("mds.%s has a fault that `capstan health` names", d.Name))
-		default:
-			standbys++
 		}
 	}
+	standbys := tolerance.After(v.osd, fit, tolerance.Loss{MDS: v.hosts}).Daemons
 	slices.Sort(unfit)
 	if held > 0 && standbys < held+vacant {
 		reasons = append(reasons, Reason{Check: "ranks", Lasting: vacant == 0 && unfit == nil && v.allMDSsRun(),

@@ -42,6 +42,8 @@ func RestoreMonitor(ctx context.Context, e *connect.Env, o RestoreOptions) (stat
 	if state, err = monbackup.Load(ctx, o.Backup, source); err != nil {
 		return state, nil, err
 	}
+	e = new(*e)
+	e.Net = auth.Restoring(e.Net, state.Keys)
 	if err := checkRestore(ctx, e, o, state); err != nil {
 		return state, nil, err
 	}

@@ -166,7 +166,11 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		d.serveMonStore(run)
 		d.admin.Register("raft", func(json.RawMessage) (any, error) { return run.RaftState(), nil })
 		d.admin.Register("backup", func(json.RawMessage) (any, error) {
-			return d.backup(ctx, run.RaftState().Applied, run.State())
+			index, state, err := run.StateForBackup()
+			if err != nil {
+				return nil, err
+			}
+			return d.backup(ctx, index, state)
 		})
 		d.source = source
 		d.followSettings(run.ClusterSettings, func(c *conf.Config) { run.Tune(monSettings(c)) })
@@ -185,6 +189,7 @@ func monSettings(c *conf.Config) mon.Settings {
 	settings.MDSLease = int64(c.RankLease())
 	settings.DropGrace, settings.OutAfter, settings.BalanceWait = int64(c.DropGrace), int64(c.OutAfter), int64(c.BalanceEvery)
 	settings.DropEnded = settings.DropGrace <= mon.Defaults().DropGrace // a longer one is meant to cover restarts
+	settings.NoQuarantine = c.Quarantine == "warn"
 	return settings
 }
 

@@ -62,7 +62,7 @@ var codes = []codeInfo{
 	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan server` or `capstan mds`"},
 	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan server` or `capstan mds`"},
 	{"RANK_DAMAGED", sevError, "A rank stopped because it cannot read or apply its journal or its tables.", "start an OSD that may have a good copy and run `capstan fs repaired N`; otherwise run `capstan fsck --repair`"},
-	{"STANDBYS_TOO_FEW", sevWarn, "The other servers have too few MDS daemons to take over the ranks if one server fails.", "run more with `capstan config set mds_per_server N`, or fewer ranks with `capstan fs set ranks N`"},
+	{"STANDBYS_TOO_FEW", sevWarn, "The other servers have too few MDS daemons to take over the ranks if one server fails, or one rack or zone if the metadata is spread over those.", "run more with `capstan config set mds_per_server N`, or fewer ranks with `capstan fs set ranks N`"},
 	{"RANKS_TOO_FEW", sevWarn, "A rank has been busy for 30 s or short of cache for over five minutes, and no other can relieve it.", "`capstan fs set ranks auto`; if that is set, add a server or raise `mds_per_server`"},
 	{"RANK_SURPLUS", sevWarn, "A stopping rank is still exporting its subtrees.", "`capstan why` and the MDS log show what remains; `capstan fs set ranks N` can keep the rank"},
 	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},

@@ -1,21 +1,20 @@
 package health
 
 import (
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/internal/shell/netaddr"
+	"github.com/capstan-fs/capstan/internal/tolerance"
 )
 
-// standbyWarnings names the servers whose loss would leave ranks without a daemon. It is silent if
-// ranks lack one already, and for a cluster that has only one server or one MDS.
+// standbyWarnings names the servers, racks or zones whose loss would leave ranks without a daemon. It is
+// silent if ranks lack one already, and for a cluster that has only one server or one MDS.
 func standbyWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap) []Warning {
 	daemons, ranks := fm.Daemons(), max(int(fm.MaxRanks), 1)
-	byHost, hosts := map[string]int{}, map[string]bool{}
+	hosts := map[string]bool{}
 	for _, d := range daemons {
-		byHost[netaddr.Host(d.Addr)]++
 		hosts[netaddr.Host(d.Addr)] = true
 	}
 	for _, o := range om.OSDs {
@@ -27,15 +26,20 @@ func standbyWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap) []Warning {
 		return nil
 	}
 	var needed []string
-	short := 0
-	for _, host := range slices.Sorted(maps.Keys(byHost)) {
-		if left := len(daemons) - byHost[host]; left < ranks {
-			needed, short = append(needed, host), max(short, ranks-left)
+	short, kind := 0, "server"
+	for _, domain := range tolerance.Domains(om, fm.MetaPool, daemons) {
+		if domain.Left >= ranks {
+			continue
+		}
+		needed = append(needed, domain.Name)
+		short = max(short, ranks-domain.Left)
+		if domain.Type != crush.Host {
+			kind = domain.Type.String()
 		}
 	}
 	if needed == nil {
 		return nil
 	}
-	return []Warning{warn("STANDBYS_TOO_FEW", "cluster", "", "the loss of one server (%s) would leave %d of %d ranks without an MDS",
-		strings.Join(needed, " or "), short, ranks)}
+	return []Warning{warn("STANDBYS_TOO_FEW", "cluster", "", "the loss of one %s (%s) would leave %d of %d ranks without an MDS",
+		kind, strings.Join(needed, " or "), short, ranks)}
 }

@@ -18,13 +18,14 @@ const epochGap = 1000
 
 // Recovery collects the OSDs' copies of the maps.
 type Recovery struct {
-	state mon.State
-	heard map[wire.Member]bool
+	state  mon.State
+	heard  map[wire.Member]bool
+	silent map[string]error // by OSD: why it has not answered
 }
 
 // NewRecovery starts from a backup.
 func NewRecovery(backup mon.State) *Recovery {
-	return &Recovery{state: backup, heard: map[wire.Member]bool{}}
+	return &Recovery{state: backup, heard: map[wire.Member]bool{}, silent: map[string]error{}}
 }
 
 // Add takes in the copy of one OSD.
@@ -60,6 +61,7 @@ func (r *Recovery) AskOSDs(ctx context.Context, c adminc.Client) error {
 		c.Maps = func() adminc.Maps { return adminc.Maps{OSD: r.state.OSD, FS: r.state.FS} }
 		for _, a := range adminc.Survey[[]byte](ctx, &c, r.Missing(), "saved-maps") {
 			if a.Err != nil {
+				r.silent[a.Daemon] = a.Err
 				continue
 			}
 			saved, err := mapfile.DecodeCopy(a.Value)
@@ -74,6 +76,17 @@ func (r *Recovery) AskOSDs(ctx context.Context, c adminc.Client) error {
 	return ctx.Err()
 }
 
+// causes has a line for each OSD that was asked in vain.
+func (r *Recovery) causes(names []string) string {
+	var lines strings.Builder
+	for _, name := range names {
+		if err := r.silent[name]; err != nil {
+			fmt.Fprintf(&lines, "\n%s did not answer: %v", name, err)
+		}
+	}
+	return lines.String()
+}
+
 // State returns the state to restart from. Every missing OSD must be named in without, since it
 // may be the only one that knows of later writes.
 func (r *Recovery) State(without []string) (mon.State, error) {
@@ -83,8 +96,8 @@ func (r *Recovery) State(without []string) (mon.State, error) {
 	if len(missing) > 0 {
 		return mon.State{}, fmt.Errorf("the maps of %s are missing, and may be newer than epoch %d: "+
 			"copy the file %q from each one's data directory and pass it with --maps; "+
-			"or pass --without %[1]s, which gives up any writes that no other OSD has",
-			strings.Join(missing, ","), r.state.OSD.Epoch, mapfile.Name)
+			"or pass --without %[1]s, which gives up any writes that no other OSD has%[4]s",
+			strings.Join(missing, ","), r.state.OSD.Epoch, mapfile.Name, r.causes(missing))
 	}
 	s, mons := r.state, *r.state.Mon
 	s.OSD, s.FS, s.Mon = s.OSD.Clone(), s.FS.Clone(), &mons

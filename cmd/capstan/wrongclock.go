@@ -1,0 +1,5 @@
+//go:build wrongclock
+
+package main
+
+import _ "github.com/capstan-fs/capstan/integration/wrongclock" // only for tests
