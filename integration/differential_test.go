@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/integration/posix"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
@@ -81,6 +82,7 @@ func runDifferential(t *testing.T, a, b, local string, servers []int, only ...st
 			must(t, err)
 			defer func() { must(t, r.Close()) }()
 			r.Shrink = time.Duration(differSetting(t, "SHRINK", 10)) * time.Second
+			r.NoZeroRange = posix.KernelBefore(t, posix.LinuxZeroRange)
 			reports := 0
 			for i := range (uint64(profile.Programs)*scale + part - 1) / part {
 				leash.Hold(t, 0, nil)

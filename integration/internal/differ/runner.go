@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // ErrDiffers means that the mounts and the local file system gave different results.
@@ -15,6 +17,8 @@ var ErrDiffers = errors.New("results differ")
 type Runner struct {
 	// Shrink is how long Run may spend on removing steps from a failing program.
 	Shrink time.Duration
+	// NoZeroRange leaves out the calls of fallocate that an old kernel passes to no FUSE mount.
+	NoZeroRange bool
 
 	mounts, local [2]string
 	team          team
@@ -47,6 +51,11 @@ func (r *Runner) Close() (err error) {
 // Runner must be closed.
 func (r *Runner) Run(profile Profile, seed uint64) error {
 	p := profile.generate(seed)
+	if r.NoZeroRange {
+		p.steps = slices.DeleteFunc(p.steps, func(s Step) bool {
+			return s.Op == "fallocate" && s.Flags == unix.FALLOC_FL_ZERO_RANGE
+		})
+	}
 	v, err := r.judge(p)
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, v.listing(len(p.steps)))
