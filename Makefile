@@ -150,7 +150,7 @@ raced-binary:
 differential: test-binaries # random programs on two mounts and on ext4; SCALE times as many as in make test, from SEED on
 	CAPSTAN_DIFFER_SCALE=$(or $(SCALE),30) RUN=$${RUN:-'^TestDifferential$$'} .ci/testrun mount
 
-kernel-test: test-binaries # the mount tests with older FUSE protocols, and in guests; ON="7.27 7.34 5.10 6.1 6.12 arm64"
+kernel-test: test-binaries # the mount tests with older FUSE protocols, and in guests; ON="7.27 7.34 5.10 6.1 6.12 arm64 autofs"
 	.ci/kernel-test full $(ON)
 
 kernel-test-short: test-binaries # the part of it that the soak runs
