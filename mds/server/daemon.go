@@ -216,7 +216,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	go d.beacons()
 	go d.slowLoop()
 	d.wg.Go(func() {
-		netprobe.Run(d.ctx, netprobe.Config{Net: cfg.Net, Self: d.self, Name: "mds." + cfg.Name, Monitors: d.mon})
+		netprobe.Run(d.ctx, netprobe.Config{Net: cfg.Net, Self: d.self, Listens: l.Addr(), Name: "mds." + cfg.Name, Monitors: d.mon})
 	})
 	d.log.Info().Str("addr", d.self.Addr).Stringer("instance", d.self.Instance).Msg("mds started")
 	return d, nil

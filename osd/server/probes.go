@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"net"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -13,8 +14,8 @@ import (
 )
 
 // startProbes tests the disk and the network for the monitors, also while this OSD is kept down.
-func (d *Daemon) startProbes() {
-	cfg := netprobe.Config{Net: d.cfg.Net, Self: d.self, Name: fmt.Sprint("osd.", d.cfg.ID), Monitors: d.mon}
+func (d *Daemon) startProbes(listens net.Addr) {
+	cfg := netprobe.Config{Net: d.cfg.Net, Self: d.self, Listens: listens, Name: fmt.Sprint("osd.", d.cfg.ID), Monitors: d.mon}
 	if s, ok := d.store.(*store.Store); ok && d.cfg.Dir != "" && d.cfg.Store.FS == nil {
 		meter := &diskMeter{class: d.cfg.Class, store: s}
 		cfg.Disk = meter.state

@@ -177,7 +177,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	go d.ticks()
 	go d.boots()
 	d.wg.Go(d.watchReplNet)
-	d.startProbes()
+	d.startProbes(l.Addr())
 	if err = d.boot(ctx); err != nil {
 		return nil, err
 	}

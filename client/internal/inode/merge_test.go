@@ -82,7 +82,7 @@ func TestAWriteEndsAFuture(t *testing.T) {
 		in.Cap.Apply(&wire.Cap{ID: 1, Pending: x.bits}, false)
 		in.Attr.Mtime, in.Attr.Ctime = future, x.ctime
 		in.touch(now)
-		if in.Attr.Mtime != x.want || in.TimeSeq != x.seq || in.Attr.Ctime != wire.MaxTime(now, x.ctime) {
+		if in.Attr.Mtime != x.want || in.TimeSeq != x.seq || in.Attr.Ctime != wire.NextCtime(x.ctime, now) || in.Attr.Ctime == x.ctime {
 			t.Errorf("%+v: mtime %v, ctime %v, seq %d", x, in.Attr.Mtime, in.Attr.Ctime, in.TimeSeq)
 		}
 	}

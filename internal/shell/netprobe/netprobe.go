@@ -5,6 +5,7 @@ package netprobe
 
 import (
 	"context"
+	"net"
 	"sync"
 	"time"
 
@@ -27,6 +28,7 @@ type Monitors interface {
 type Config struct {
 	Net      msgr.Network
 	Self     msgr.Peer
+	Listens  net.Addr // leads to the interface whose traffic is reported; nil: none is
 	Name     string
 	Monitors Monitors
 	Disk     func() wire.DiskState // must not block; nil: it has no disk
@@ -48,7 +50,7 @@ type prober struct {
 
 // Run probes and reports until ctx ends.
 func Run(ctx context.Context, cfg Config) {
-	p := &prober{Config: cfg, port: port{addr: cfg.Self.Addr}, targets: map[wire.ProbeTarget]*target{}}
+	p := &prober{Config: cfg, port: port{addr: cfg.Listens}, targets: map[wire.ProbeTarget]*target{}}
 	defer p.running.Wait()
 	for last := time.Now(); ; {
 		stoodStill := time.Since(last) > 2*reportEvery

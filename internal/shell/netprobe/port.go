@@ -1,6 +1,7 @@
 package netprobe
 
 import (
+	"context"
 	"net"
 	"slices"
 	"sync/atomic"
@@ -53,8 +54,8 @@ func (m *portMeter) add(now portCounts) wire.PortState {
 
 // port measures the interface that has a daemon's address. Its counters include other programs' traffic.
 type port struct {
-	addr     string
-	name     string // empty: not found
+	addr     net.Addr // of the daemon's listener; may be nil
+	name     string   // empty: not found
 	soughtAt time.Time
 	meter    portMeter
 }
@@ -87,10 +88,19 @@ func readInterface(name string) (line procfs.NetDevLine, found bool) {
 	return line, found && err == nil
 }
 
-// interfaceOf returns "" for a loopback address, which has no port.
-func interfaceOf(addr string) string {
-	own, err := net.ResolveTCPAddr("tcp", addr)
-	if err != nil || own.IP == nil || own.IP.IsLoopback() {
+// interfaceOf returns "" for a loopback address, and for a network in memory.
+func interfaceOf(addr net.Addr) string {
+	if addr == nil || addr.Network() != "tcp" {
+		return ""
+	}
+	host, _, err := net.SplitHostPort(addr.String())
+	if err != nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), reportEvery/2) // a slow DNS must not silence the reports
+	defer cancel()
+	own, err := net.DefaultResolver.LookupIP(ctx, "ip", host)
+	if err != nil || slices.ContainsFunc(own, net.IP.IsLoopback) {
 		return ""
 	}
 	interfaces, err := net.Interfaces()
@@ -99,7 +109,7 @@ func interfaceOf(addr string) string {
 	}
 	isOwn := func(a net.Addr) bool {
 		prefix, ok := a.(*net.IPNet)
-		return ok && prefix.IP.Equal(own.IP)
+		return ok && slices.ContainsFunc(own, prefix.IP.Equal)
 	}
 	for _, i := range interfaces {
 		if addrs, err := i.Addrs(); err == nil && slices.ContainsFunc(addrs, isOwn) {
