@@ -114,7 +114,7 @@ func TestServersKeepTheirNamesAndChangeAddresses(t *testing.T) {
 	a.Must(start)
 	settled("SERVER_HELD")
 
-	// The monitor of c moves to another port. Its OSD is marked out only once the hold has expired.
+	// The monitor of c moves to another port. The hold keeps its OSD in, and its monitor there.
 	b.Must(dns.in("config set osd_out_after 1s"))
 	c.Must(dns.in("server ok-to-stop --wait 2m"))
 	stopServer(t, c)
@@ -130,9 +130,15 @@ func TestServersKeepTheirNamesAndChangeAddresses(t *testing.T) {
 	if out := b.Must(dns.in("osd df | grep osd.2")); strings.Contains(out, ", out") {
 		t.Errorf("osd.2 is out in spite of the hold:\n%s", out)
 	}
-	b.Must(dns.in("server hold c --for 1s"))
-	awaitOutput(t, b, dns.in("osd df"), `osd\.2 +DOWN, out`)
 	c.Must(start)
+	settled("SERVER_HELD")
+
+	// An OSD is marked out once its hold has expired. d has no monitor that would move then.
+	b.Must(dns.in("server release c") + " && " + dns.in("server hold d --for 1h"))
+	stopServer(t, d)
+	b.Must(dns.in("server hold d --for 1s"))
+	awaitOutput(t, b, dns.in("osd df"), `osd\.3 +DOWN, out`)
+	d.Must(start)
 	settled("health   ok")
 
 	// A retirement is cancelled, and a second one is finished although the server has died.
