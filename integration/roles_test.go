@@ -45,7 +45,7 @@ var messageRoles = []struct {
 		CopyGet CopyObj ScrubReq ScrubMap ObjFetch ObjFetched ObjMend ObjBad LeaseReq LeaseGrant LeaseReleased
 		ReadLeaseReq ReadLease OSDPing OSDPong OSDRoute ShardPut ShardGet ShardReply ShardQuery ShardDelete`},
 	{"mds", wire.RoleDaemon, `PeerHello Export Imported ExportEnd ExportAsk ImportEnded GiveBack Kept HandOn Sums SumsTaken
-		SumsAsk SumsSaid RankLoad MoveDir MoveEnded SpreadDir LocksAsk LocksSaid Prepare Prepared Decided PartDone Climb
+		SumsAsk SumsSaid RankLoad MoveDir MoveEnded SpreadDir StopPlacing LocksAsk LocksSaid Prepare Prepared Decided PartDone Climb
 		Climbed Charge Charged PartAsk PartSays Copy CopySays Discover Replica ReplicaSays DirLock ScopeQuery ScopeReply
 		SnapRound SnapAnswer SnapLock`},
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted

@@ -3,7 +3,6 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
-	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/readreplica"
 	"github.com/capstan-fs/capstan/mds/internal/rebalance"
@@ -19,12 +18,12 @@ func (r *Rank) initBalancer() {
 		MaxCaps: r.cfg.budget().Caps()}, r.requests, r.peers)
 	r.balancer.OnLoads = r.readReplicas.SetLoads
 	r.quotas.Notifying = r.caps.Publication.Outdate // pages name each inode's quota
+	r.txns.Crossed = r.balancer.Crossed
 	r.delegate.BeforeFilling = r.balancer.BeforeFilling
 	r.ops.Placement = struct {
-		*migrate.Migrator
 		*placement.Placer
 		*rebalance.Driver
-	}{r.migrator, r.placer, r.balancer}
+	}{r.placer, r.balancer}
 }
 
 // TurnBalancer turns it on or off until this life of the rank ends; false: another rank decides.

@@ -47,8 +47,10 @@ func (r *Rank) initMigration() {
 type migrateHost struct{ *Rank }
 
 func (r migrateHost) NewSegment() { r.newSegment() }
-func (r migrateHost) HoldPurges() {
-	r.strays.Hold(r.env.Now+2*r.sessions.Times.Validity, r.inos.Next())
+func (r migrateHost) HoldPurges(root *cache.Inode) {
+	until := r.env.Now + 2*r.sessions.Times.Validity
+	r.strays.Hold(until, r.inos.Next())
+	r.names.Arrivals.Add(root, r.env.Now, until)
 }
 func (r migrateHost) StopDistributing(dir wire.Ino)         { r.distributor.Stop(dir) }
 func (r migrateHost) Imported(in *cache.Inode, isRoot bool) { r.placer.Imported(in, isRoot) }

@@ -166,6 +166,14 @@ var pactScenes = []pactScene{
 		w.dir("d3/e")
 		w.must(w.rename("d3/e", "d1/e", 0))
 	}, func(w *pactWorld) *wire.Request { return w.rename("d0/s", "d1/e", 0) }, "d1/e=d2/s"},
+	{"remove a subtree root", 2, func(w *pactWorld) {
+		w.dir("d1/e")
+		w.must(w.rename("d1/e", "d0/e", 0))
+	}, func(w *pactWorld) *wire.Request {
+		m := w.unlink("d0/e")
+		m.Op = wire.OpRmdir
+		return m
+	}, ""},
 	{"exchange a directory and a file", 2, func(w *pactWorld) { w.tree("d0/s"); w.file("d1/f") }, func(w *pactWorld) *wire.Request { return w.rename("d0/s", "d1/f", wire.RenameExchange) },
 		"d0/s=d1/f×1 d1/f=d0/s"},
 }

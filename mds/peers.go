@@ -28,7 +28,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	}
 	starts := replica.Starts(ev.Msg)
 	switch m := ev.Msg.(type) {
-	case *wire.RankLoad, *wire.MoveDir, *wire.SpreadDir, *wire.MoveEnded: // these may be lost
+	case *wire.RankLoad, *wire.MoveDir, *wire.SpreadDir, *wire.StopPlacing, *wire.MoveEnded: // these may be lost
 		if r.env.Active() && !r.placer.Handle(ev.Rank, ev.Msg) {
 			r.balancer.Handle(ev.Rank, ev.Msg)
 		}

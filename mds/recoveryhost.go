@@ -94,7 +94,7 @@ func (r recoveryHost) Enter(state clustermap.RankState) {
 		r.migrator.Resume() // the replayed requests may have run after that
 	case clustermap.RankActive:
 		if r.env.HadOthers() {
-			r.migrator.Host.HoldPurges() // an import may have ended just before the failure
+			r.migrator.Host.HoldPurges(nil) // an import may have ended just before the failure
 			r.cache.IndexDirs()
 		}
 		r.stats.Resume()

@@ -29,7 +29,7 @@ func TestFrequentImportsDoNotStopPurging(t *testing.T) {
 	w := newWorld(t, 1)
 	c := w.client()
 	older := w.scatteredFile(c, "older", 1, 0)
-	w.r.migrator.Host.HoldPurges()
+	w.r.migrator.Host.HoldPurges(nil)
 	newer := w.scatteredFile(c, "newer", 1, 0)
 	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "older"})
 	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "newer"})
@@ -40,7 +40,7 @@ func TestFrequentImportsDoNotStopPurging(t *testing.T) {
 		t.Fatal("only the file that was created after the import may be purged at once")
 	}
 	for range 5 {
-		w.r.migrator.Host.HoldPurges()
+		w.r.migrator.Host.HoldPurges(nil)
 		w.tick(w.r.sessions.Times.Validity / 2)
 		w.quiet()
 	}

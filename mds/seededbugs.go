@@ -210,7 +210,7 @@ func (r guessingResolve) Resolve(done func()) {
 
 type eagerPurges struct{ migrate.Host }
 
-func (eagerPurges) HoldPurges() {}
+func (eagerPurges) HoldPurges(*cache.Inode) {}
 
 type allDurable struct{}
 

@@ -34,7 +34,7 @@ func TestUnlinkOfUnusedFile(t *testing.T) {
 			})
 			holder.drop(ino)
 			holder.w.until("the release", func() bool { return holder.w.r.cache.Inode(ino).Caps.Len() == 1 })
-			holder.w.r.migrator.Host.HoldPurges()
+			holder.w.r.migrator.Host.HoldPurges(nil)
 			expect(unused, errno.EINPROGRESS)
 			unused.AgedCap = st.Cap.ID
 			dry := unused

@@ -8,6 +8,7 @@ const (
 	TMoveDir
 	TMoveEnded
 	TSpreadDir
+	TStopPlacing
 )
 
 func init() {
@@ -15,6 +16,7 @@ func init() {
 	Register[MoveDir]()
 	Register[MoveEnded]()
 	Register[SpreadDir]()
+	Register[StopPlacing]()
 }
 
 // RankLoad says what a rank has to do, in millionths of a processor: in all, for what changes something, and for its hottest
@@ -69,7 +71,7 @@ type DirLoad struct {
 }
 
 // MoveDir asks a rank to hand one of its directories to rank To. Why is for people. Rule: an ephemeral pin wants it,
-// and the rank with its name asks.
+// and the rank with its name asks. Another rank sends it to rank 0 as a proposal, and gets it back if rank 0 agrees.
 type MoveDir struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Ino      Ino
@@ -88,6 +90,16 @@ type SpreadDir struct {
 	Over     []Rank
 	Why      string
 }
+
+// StopPlacing asks the rank of a directory to keep its new children for a while. One of them has needed
+// many two-phase commits.
+type StopPlacing struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Dir      Ino
+}
+
+// WireType implements Message.
+func (*StopPlacing) WireType() Type { return TStopPlacing }
 
 // MoveEnded answers MoveDir and SpreadDir. Errno 0: the directory, or each part of it, is where it is to be.
 type MoveEnded struct {

@@ -142,6 +142,7 @@ func handMade() []example {
 		{"a copy begins", &Copy{Ino: file.Ino, ID: 7<<32 | 3, State: "mix"}},
 		{"no changes of names for now", &Copy{Ino: file.Ino, ID: 7<<32 | 3, Word: 6}},
 		{"there are none, and this is what I have", &CopySays{Ino: file.Ino, ID: 7<<32 | 3, Word: 7, Entries: 5000, Subdirs: 2, Change: 7001, Mtime: now, Ctime: now}},
+		{"its jobs rename their output", &StopPlacing{Dir: file.Ino}},
 		{"too busy for one", &SpreadDir{Ino: file.Ino, Over: []Rank{1, 0, 2}, Why: "its names keep rank 1 busy"}},
 		{"ENOENT", &Reply{Tid: 5, Errno: 2, Lease: &Lease{Dir: RootIno, Name: "nobody", Seq: 1}}},
 		{"revoke", &CapGrant{Op: CapRevoke, Stat: file, Shared: true}},

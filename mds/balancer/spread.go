@@ -68,7 +68,7 @@ func (s *deal) divide() (stays string) {
 func (s *deal) crowds() (list []crowd, free []*tree, fair float64, stays string) {
 	users, busy, top := 0, 0, slices.MaxFunc(s.trees, byPlannedLoad).Load
 	for _, t := range s.trees {
-		if t.Load < max(s.b.cfg.MinLoad, top/4) {
+		if t.Load < max(s.b.cfg.MinLoad, top/2) {
 			free = append(free, t)
 			continue
 		}
@@ -131,6 +131,9 @@ func (s *deal) crowdIn(t *tree, d *node) (c crowd, crowded bool) {
 		}
 	}
 	c.shares = d.Load / s.mean
+	if t.Load > full { // its clients would ask for more, while the other ranks only answer their lookups
+		c.shares = max(c.shares, float64(len(s.trees))*d.Load/t.Load)
+	}
 	c.why = "clients change very many subdirectories of " + d.Path
 	scattered += min(d.Own, scattered) // the lookups of those subdirectories go along too
 	return c, d.SeveralWriters && scattered > 0.6*d.Load && d.Load > t.Load/4 && !s.b.tooLarge(d.Dir)

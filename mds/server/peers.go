@@ -41,7 +41,7 @@ func (d *Daemon) sendPeers(list []mds.PeerSend) {
 		if line.conn == nil || p.Msg == nil {
 			continue
 		}
-		if p.Msg.WireType() == wire.TQuotaNotice && line.conn.Level() == wire.Level1 {
+		if t := p.Msg.WireType(); (t == wire.TQuotaNotice || t == wire.TStopPlacing) && line.conn.Level() < t.Level() {
 			continue
 		}
 		if err := line.conn.Send(0, p.Msg); err != nil {

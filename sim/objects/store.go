@@ -5,6 +5,7 @@ package objects
 
 import (
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"sort"
 
@@ -20,9 +21,15 @@ type Object struct {
 	xattr []wire.KV
 	omap  []wire.KV
 	holes holes
+	// keysSet is a hash of all keys that were set, and stands in for the version. An object that is made
+	// anew must not repeat the versions of its predecessor, unless it has the same keys.
+	keysSet uint64
 }
 
-const eNOENT = 2
+const (
+	eNOENT = 2
+	eRANGE = 34
+)
 
 // Apply does what a vector of operations says. Err: it has one that is not known here.
 func (s Store) Apply(id wire.ObjectID, ops []wire.ObjOp) (errno uint32, res []wire.ObjResult, err error) {
@@ -40,6 +47,10 @@ func (s Store) Apply(id wire.ObjectID, ops []wire.ObjOp) (errno uint32, res []wi
 			}
 			o = &Object{}
 			s[id] = o
+		}
+		if op.Kind == wire.ObjAssertVersion && op.AssertN != o.version() {
+			res[i].Errno = eRANGE
+			return eRANGE, res, nil
 		}
 		if op.Kind == wire.ObjRemove {
 			delete(s, id)
@@ -73,13 +84,14 @@ func makes(k wire.ObjOpKind) bool {
 
 func (o *Object) apply(op *wire.ObjOp, r *wire.ObjResult) bool {
 	switch op.Kind {
-	case wire.ObjCreate:
+	case wire.ObjCreate, wire.ObjAssertVersion:
 	case wire.ObjRead:
 		if n := uint64(len(o.Data)); op.Off < n {
 			r.Data = slices.Clone(o.Data[op.Off:min(op.Off+op.Len, n)])
 		}
 	case wire.ObjStat:
 		r.Size, r.Allocated = uint64(len(o.Data)), o.allocatedBytes()
+		r.Version = o.version()
 	case wire.ObjExtents:
 		r.Size, r.Data = uint64(len(o.Data)), wire.PutExtents(o.extents(op.Off, op.Off+op.Len))
 	case wire.ObjWriteFull:
@@ -102,6 +114,7 @@ func (o *Object) apply(op *wire.ObjOp, r *wire.ObjResult) bool {
 	case wire.ObjOmapSet:
 		for i := range op.Pairs {
 			o.omap = set(o.omap, op.Pairs[i].Key, op.Pairs[i].Val)
+			o.keysSet = o.keysSet*1000003 + 1 + uint64(crc32.ChecksumIEEE([]byte(op.Pairs[i].Key)))
 		}
 	case wire.ObjOmapRemove:
 		for _, k := range op.Keys {
@@ -127,6 +140,8 @@ func (o *Object) apply(op *wire.ObjOp, r *wire.ObjResult) bool {
 	}
 	return true
 }
+
+func (o *Object) version() wire.Version { return wire.Version{N: o.keysSet} }
 
 func (o *Object) write(off int, b []byte) {
 	first := uint64(off) / blockBytes

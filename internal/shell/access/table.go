@@ -41,7 +41,7 @@ var table = []struct {
 		wire.TQuotaNotice, wire.TCountOwners, wire.TPageFetch, wire.TPage, wire.TPageNotice, wire.TProbe,
 		wire.TPeerHello, wire.TExport, wire.TImported, wire.TExportEnd, wire.TExportAsk, wire.TImportEnded,
 		wire.TGiveBack, wire.TKept, wire.THandOn, wire.TSums, wire.TSumsTaken, wire.TSumsAsk, wire.TSumsSaid,
-		wire.TRankLoad, wire.TMoveDir, wire.TMoveEnded, wire.TSpreadDir, wire.TLocksAsk, wire.TLocksSaid,
+		wire.TRankLoad, wire.TMoveDir, wire.TMoveEnded, wire.TSpreadDir, wire.TStopPlacing, wire.TLocksAsk, wire.TLocksSaid,
 		wire.TPrepare, wire.TPrepared, wire.TDecided, wire.TPartDone, wire.TClimb, wire.TClimbed,
 		wire.TCharge, wire.TCharged, wire.TPartAsk, wire.TPartSays, wire.TCopy, wire.TCopySays,
 		wire.TDiscover, wire.TReplica, wire.TReplicaSays, wire.TDirLock, wire.TScopeQuery, wire.TScopeReply,

@@ -197,6 +197,19 @@ func (p *part) dropCharge(in *cache.Inode) {
 	p.Stats.Forget(in.Ino())
 }
 
+// countCrossing reports a rename or link to the balancer. A removal is none, since it ends what it removes.
+func (p *part) countCrossing(other wire.Rank) {
+	if p.Crossed == nil || p.prepare.Op != wire.OpRename && p.prepare.Op != wire.OpLink {
+		return
+	}
+	for _, n := range p.names {
+		if n.changes() && !isFrag(n.Name) {
+			p.Crossed(n.dn.Parent(), other)
+			return
+		}
+	}
+}
+
 // submitted follows the part's journal entry.
 func (p *part) submitted() {
 	for _, x := range p.inodes {

@@ -54,6 +54,12 @@ func (t *transaction) draft() errno.Code {
 		if was.Ino != 0 {
 			d.at(was.At).Inodes[0].Unused = q.Condition()
 		}
+	case wire.OpRmdir:
+		d.failIf(was.Ino == 0, errno.ENOENT)
+		d.failIf(namespace.Rebound(q, was.Ino, 0), errno.EAGAIN)
+		d.failIf(was.Type != record.ModeDir, errno.ENOTDIR)
+		d.name(name, was, wire.Lead{})
+		d.inode(was, name, link{})
 	case wire.OpLink:
 		target := t.located(wire.Lead{Ino: q.Other, At: t.Env.Rank})
 		d.failIf(was.Ino != 0, errno.EEXIST)
@@ -246,6 +252,7 @@ func (d draft) finish(op wire.Op, host string) errno.Code {
 			d.local = d.newPart(m)
 		} else if len(m.Names)+len(m.Inodes)+len(m.Ascents) > 0 {
 			d.ballot.Add(rank, m)
+			d.others = append(d.others, rank)
 		}
 	}
 	return errno.OK

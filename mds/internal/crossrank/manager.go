@@ -1,4 +1,4 @@
-// Package crossrank runs a rename, link or unlink that involves several ranks as one transaction
+// Package crossrank runs a rename, link, unlink or rmdir that involves several ranks as one transaction
 // (docs/internals/ranks.md). Package twophase has the commit protocol; this one decides who takes
 // part and changes the namespace. The rank that received the request coordinates:
 //
@@ -52,6 +52,8 @@ type Deps struct {
 // Manager holds the transactions that a rank coordinates or takes part in.
 type Manager struct {
 	Audited func(dir *cache.Inode) wire.Audited // may be nil
+	// Crossed reports a commit with another rank that has changed an entry of dir. It may be nil.
+	Crossed func(dir *cache.Inode, other wire.Rank)
 
 	Deps
 	Coordinator *twophase.Coordinator

@@ -95,5 +95,6 @@ func (h participantHost) Apply(x *Participation, rec record.Transaction) journal
 	ent.Parts = append(ent.Parts, rec)
 	pos := h.Updates.Submit(ent)
 	x.part.submitted()
+	x.part.countCrossing(x.Coordinator)
 	return pos
 }

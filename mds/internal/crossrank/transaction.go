@@ -45,8 +45,9 @@ type attempt struct {
 	id      uint64 // 0: not drafted yet
 	local   part
 	ballot  twophase.Ballot
-	verdict errno.Code // the error to return once the dentries that prove it are locked
-	noop    bool       // both names link to one inode
+	others  []wire.Rank // that take part
+	verdict errno.Code  // the error to return once the dentries that prove it are locked
+	noop    bool        // both names link to one inode
 }
 
 // Begin continues the plan of q as a transaction. remote, if not 0, is the inode of q.Remote.Rank.
@@ -263,6 +264,9 @@ func (t *transaction) commit(whiteout wire.Ino) {
 	q.Commit(ent, ino)
 	t.Coordinator.Announce(t.id)
 	t.local.submitted()
+	for _, other := range t.others {
+		t.local.countCrossing(other)
+	}
 	t.ballot = twophase.Ballot{}
 	t.Env.Counts.Pacts++
 }
@@ -284,6 +288,8 @@ func (t *transaction) reply() *wire.Reply {
 			t.Leases.GrantRenamed(dn, q.Session)
 		}
 		return rep
+	case q.Op == wire.OpRmdir: // so that the client lets go of it
+		rep.Far = &wire.Far{Ino: names[0].Was.Ino, Rank: names[0].Was.At, Type: names[0].Was.Type}
 	case q.Op == wire.OpLink && dn.Inode() != nil:
 		rep.Target = q.Stat(dn.Inode())
 	case q.Op == wire.OpLink:

@@ -75,9 +75,26 @@ func (x *Index) write(after journal.Pos, first []wire.ObjOp, entries []Entry, do
 		if len(remove) > 0 {
 			ops = append(ops, wire.ObjOp{Kind: wire.ObjOmapRemove, Keys: remove})
 		}
-		x.store.Do(after, x.object(ino), ops, done)
+		x.store.Do(after, x.object(ino), ops, func(errno uint32, res []wire.ObjResult) {
+			if errno == 0 && len(set) == 0 {
+				x.removeIfEmpty(x.object(ino))
+			}
+			done(errno, res)
+		})
 	}
 	return objects
+}
+
+// removeIfEmpty removes an index object that has no entry. The OSD refuses that if any rank has changed
+// the object since it was read. An empty one that a crash leaves behind does no harm.
+func (x *Index) removeIfEmpty(obj wire.ObjectID) {
+	read := []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjOmapRange, Max: 1}}
+	x.store.Do(0, obj, read, func(errno uint32, res []wire.ObjResult) {
+		if errno == 0 && len(res) == len(read) && len(res[1].Pairs) == 0 && !res[1].More {
+			remove := []wire.ObjOp{{Kind: wire.ObjAssertVersion, AssertN: res[0].Version}, {Kind: wire.ObjRemove}}
+			x.store.Do(0, obj, remove, objio.Ignore)
+		}
+	})
 }
 
 // RemoveAfter keeps the entry of a removed directory until the journal has expired up to pos.

@@ -70,3 +70,44 @@ func TestIndexGroupsByObjectAndKeepsTombstonesUntilExpiry(t *testing.T) {
 		t.Errorf("%d writes left %v", n, store.keys())
 	}
 }
+
+// queued applies operations when run is called.
+type queued struct {
+	omaps
+	ops []func()
+}
+
+func (q *queued) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
+	q.ops = append(q.ops, func() {
+		errno, res, err := q.Apply(obj, ops)
+		must.NoErr(err, "apply to %v", obj)
+		done(errno, res)
+	})
+}
+
+func (q *queued) run(n int) {
+	for ; n > 0 && len(q.ops) > 0; n-- {
+		op := q.ops[0]
+		q.ops = q.ops[1:]
+		op()
+	}
+}
+
+func TestAnEmptyIndexObjectGoesUnlessAnotherRankFillsIt(t *testing.T) {
+	const steps = 3 // the removal of the last key, the read, and the removal of the object
+	for before := range steps + 1 {
+		store, at := &queued{omaps: omaps{objects.Store{}}}, []byte{1}
+		x, other := NewIndex(store, 0), NewIndex(store.omaps, 0)
+		other.Update(0, []Entry{{0x1001, at}}, objio.Ignore)
+		x.Update(0, []Entry{{0x1001, nil}}, objio.Ignore)
+		store.run(before)
+		if before == steps && len(store.Store) != 0 {
+			t.Errorf("the empty object stays")
+		}
+		other.Update(0, []Entry{{0x1002, at}}, objio.Ignore)
+		store.run(steps)
+		if got := store.keys(); !slices.Equal(got, []string{"index.1/1002"}) {
+			t.Errorf("an entry that was written after %d steps: %v", before, got)
+		}
+	}
+}

@@ -72,7 +72,7 @@ func (m *Migrator) Dissolve(q *request.Request, in *cache.Inode) errno.Code {
 		case f.IsForeignFrag() && x != nil && x.Req != q.ID():
 			return q.AwaitExport(x) // see sentAhead
 		case f.IsForeignFrag():
-			return m.Recall(q, f)
+			return m.recall(q, f)
 		case f.Inode() != nil && f.Inode().Frozen:
 			return q.AwaitExport(m.Subtrees.Export(f.Ino()))
 		}

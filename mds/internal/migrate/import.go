@@ -197,7 +197,7 @@ func (m *Migrator) install(row *subtree.Row, into *cache.Dir, name string) {
 		m.Stats.MarkDirty(in)
 	}
 	if !in.IsDir() || !in.Dir().Complete() {
-		m.Host.HoldPurges()
+		m.Host.HoldPurges(in)
 	}
 	m.Subtrees.Journal(&ent.Update, next)
 	m.Stats.ReportAnew(row.Ino)

@@ -27,7 +27,7 @@ type side struct {
 type host struct{ Transactions }
 
 func (host) NewSegment()                        {}
-func (host) HoldPurges()                        {}
+func (host) HoldPurges(*cache.Inode)            {}
 func (host) StopDistributing(wire.Ino)          {}
 func (host) Imported(*cache.Inode, bool)        {}
 func (host) AfterLinking(wire.Ino, func()) bool { return false }

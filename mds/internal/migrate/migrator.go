@@ -50,7 +50,8 @@ type Deps struct {
 type Host interface {
 	NewSegment()
 	// HoldPurges keeps the existing strays while clients that have them open find this rank.
-	HoldPurges()
+	// Only the files below root can be such ones, or with nil all.
+	HoldPurges(root *cache.Inode)
 	// StopDistributing keeps further fragments of a directory from leaving.
 	StopDistributing(dir wire.Ino)
 	// Imported reports a new local directory. isRoot says that another rank has its dentry.

@@ -9,9 +9,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Recall parks q until the foreign directory of dn has returned, so that it can be removed. It fails
-// if the other rank keeps the directory, as it does unless that is empty.
-func (m *Migrator) Recall(q *request.Request, dn *cache.Dentry) errno.Code {
+// recall parks q until the foreign fragment of dn has returned, so that it can be removed. It fails
+// if the other rank keeps the fragment, as it does unless that is empty.
+func (m *Migrator) recall(q *request.Request, dn *cache.Dentry) errno.Code {
 	state := request.State[awaited](q)
 	if state.refusal != errno.OK {
 		return state.refusal
@@ -53,7 +53,7 @@ func (m *Migrator) onRecall(from wire.Rank, ino wire.Ino) {
 	}
 }
 
-// giveBack is the operation that answers a recall.
+// giveBack is the operation that answers a recall. Ranks before version 0.6.0 recall directories too.
 type giveBack struct{ *Migrator }
 
 func (m giveBack) Plan(q *request.Request) errno.Code  { return m.report(q, m.plan(q)) }

@@ -28,6 +28,7 @@ type Tree struct {
 	Inos     *inonum.Table
 	Stats    *rstat.Tracker
 	Replicas *replica.Manager
+	Arrivals Arrivals
 
 	// Unlinked reports that in has lost its last link, which was in dir if that is not nil.
 	Unlinked func(in, dir *cache.Inode)
@@ -44,6 +45,7 @@ func (t *Tree) Bind(ent *update.Entry, dn *cache.Dentry, kind record.Kind, in *c
 
 // Unbind makes a dentry null.
 func (t *Tree) Unbind(ent *update.Entry, dn *cache.Dentry) {
+	t.Arrivals.leaving(dn, t.Env.Now)
 	t.Stats.Count(dn, -1)
 	t.Cache.Unbind(dn)
 	ent.AddDentry(dn)
@@ -67,6 +69,7 @@ func (t *Tree) AddPrimary(ent *update.Entry, in *cache.Inode, d *cache.Dir) {
 func (t *Tree) MakeRemote(ent *update.Entry, in *cache.Inode) {
 	old := in.Primary()
 	counted := old.Counted()
+	t.Arrivals.leaving(old, t.Env.Now)
 	t.Cache.Unbind(old)
 	ent.AddDentry(old)
 	t.AddPrimary(ent, in, t.Cache.LinksDir(in.Ino()))

@@ -18,7 +18,7 @@ func (s *Strays) CheckUnused(in *cache.Inode, client uint64, u *wire.Unused) (e 
 		return errno.ECANCELED
 	}
 	// Caps end with an export, so an aged one shows that the file did not come with a recent import.
-	if own := in.Caps.Get(client); s.tree.Env.Now < s.HeldUntil() && (own == nil || own.ID != u.AgedCap) {
+	if own := in.Caps.Get(client); s.tree.Arrivals.Has(in, s.tree.Env.Now) && (own == nil || own.ID != u.AgedCap) {
 		e = errno.EINPROGRESS
 	} else if in.Busy() {
 		e = errno.EBUSY

@@ -11,10 +11,11 @@ import (
 
 // Times, in intervals of the balancer.
 const (
-	loadsValid  = 3  // after which nothing is placed without new loads
-	burstLength = 2  // a client's directories within this time belong to one job
-	remembered  = 30 // that several clients use a parent
-	avoided     = 10 // a rank after a failed move
+	loadsValid  = 3   // after which nothing is placed without new loads
+	burstLength = 2   // a client's directories within this time belong to one job
+	remembered  = 30  // that several clients use a parent
+	avoided     = 10  // a rank after a failed move
+	banned      = 600 // a parent, after a child of it turned out to be entangled
 )
 
 const (
@@ -35,6 +36,7 @@ type parent struct {
 	client      uint64 // of the last start
 	last        int
 	sharedUntil int
+	bannedUntil int
 }
 
 // burst is a series of starts by one client without a pause. They all go to one rank, so that renames
@@ -75,7 +77,7 @@ func (p *Policy) Tick(requests uint64) {
 	for i := range p.ranks {
 		p.ranks[i].expected /= 2
 	}
-	maps.DeleteFunc(p.parents, func(_ wire.Ino, d parent) bool { return p.now > d.last+remembered })
+	maps.DeleteFunc(p.parents, func(_ wire.Ino, d parent) bool { return p.now > max(d.last+remembered, d.bannedUntil) })
 	maps.DeleteFunc(p.bursts, func(_ uint64, b burst) bool { return p.now > b.last+burstLength })
 }
 
@@ -117,7 +119,8 @@ func (p *Policy) Choose(client uint64, in wire.Ino) wire.Rank {
 	return b.rank
 }
 
-// noteParent reports whether several clients have recently begun to fill children of the parent.
+// noteParent reports whether several clients have recently begun to fill children of a parent that
+// is not banned.
 func (p *Policy) noteParent(client uint64, in wire.Ino) bool {
 	d, known := p.parents[in]
 	if known && d.client != client {
@@ -127,7 +130,15 @@ func (p *Policy) noteParent(client uint64, in wire.Ino) bool {
 	if known || len(p.parents) < maxTracked {
 		p.parents[in] = d
 	}
-	return p.now < d.sharedUntil
+	return p.now < d.sharedUntil && p.now >= d.bannedUntil
+}
+
+// Ban keeps the new children of a directory with it for a while.
+func (p *Policy) Ban(dir wire.Ino) {
+	if d, known := p.parents[dir]; known || len(p.parents) < maxTracked {
+		d.bannedUntil = p.now + banned
+		p.parents[dir] = d
+	}
 }
 
 // assign gives a job to the idlest rank. It searches from the own rank on, so that ranks with the same

@@ -28,8 +28,6 @@ type Placement interface {
 	Renamed(dn *cache.Dentry)
 	// BeforeFilling parks q if dir is new, and goes to another rank before it gets an entry.
 	BeforeFilling(q *request.Request, dir *cache.Inode) errno.Code
-	// Recall parks q until the foreign directory that dn links to is local, or its rank refuses.
-	Recall(q *request.Request, dn *cache.Dentry) errno.Code
 }
 
 // Server has the components that operations use.

@@ -22,13 +22,11 @@ func (s unlink) Plan(q *request.Request) (e errno.Code) {
 	switch {
 	case dn.IsNull():
 		return errno.OK
-	case dn.IsForeignDir() && rmdir:
-		return s.Placement.Recall(q, dn)
-	case dn.IsForeignDir():
+	case dn.IsForeignDir() && !rmdir:
 		return errno.EISDIR
 	case dn.IsForeignFile() && rmdir:
 		return errno.ENOTDIR
-	case dn.IsForeignFile():
+	case dn.IsForeign():
 		return s.Transactions.Begin(q, 0)
 	}
 	if q.In, e = q.Follow(dn); e != errno.OK || q.In.IsDir() && !rmdir { // Apply answers EISDIR

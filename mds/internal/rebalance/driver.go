@@ -61,6 +61,7 @@ type Driver struct {
 	minLoad     float64
 	exports     exports
 	placements  placements
+	returns     returns
 	misses      missMeter
 	cold        []balancer.Move // for the cache, of the plan that is being carried out
 	reportDue   bool            // when the loads are summed
@@ -75,6 +76,7 @@ type report struct {
 func New(cfg balancer.Config, deps Deps) *Driver {
 	return &Driver{Deps: deps, Planner: balancer.New(cfg), intervalNs: cfg.Interval, minLoad: cmp.Or(cfg.MinLoad, 0.25),
 		reports: map[wire.Rank]report{},
+		returns: returns{crossings: map[wire.Ino]*crossings{}},
 		placements: placements{policy: newdirs.New(deps.Env.Rank), running: map[wire.Ino]bool{},
 			busyUntil: map[wire.Rank]int64{}}}
 }
@@ -100,6 +102,7 @@ func (d *Driver) Run() bool {
 		return false
 	}
 	d.reportDue = false
+	d.returnEntangled()
 	d.returnIdle()
 	d.send(Leader, d.lastSums())
 	if d.Env.Rank == Leader {
@@ -170,7 +173,11 @@ func (d *Driver) handle(from wire.Rank, msg wire.Message, answer func(wire.Ino, 
 			d.Open(msg.Ino, d.warm)
 		} else if from == Leader {
 			d.Open(msg.Ino, func(in *cache.Inode) { d.move(in, msg, func(e errno.Code) { answer(msg.Ino, e) }) })
+		} else if d.Env.Rank == Leader {
+			d.onProposal(from, msg)
 		}
+	case *wire.StopPlacing:
+		d.placements.policy.Ban(msg.Dir)
 	case *wire.SpreadDir:
 		switch {
 		case from != Leader:

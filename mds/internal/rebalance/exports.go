@@ -1,10 +1,8 @@
 package rebalance
 
 import (
-	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
-	"github.com/capstan-fs/capstan/mds/internal/subtree"
 )
 
 const (
@@ -16,7 +14,7 @@ const (
 	moveIntervals = 60
 )
 
-// exports are the moves of one plan, and those of returnIdle.
+// exports are the moves of one plan, and the returns.
 type exports struct {
 	running int
 	entries uint64
@@ -54,34 +52,4 @@ func (d *Driver) startExports() {
 			next.done(e)
 		})
 	}
-}
-
-// returnIdle gives small unused subtrees back once this rank has very many. Otherwise the directories
-// of past jobs would fill the table of their parent's rank. It tries a few in each interval, in rotation.
-func (d *Driver) returnIdle() {
-	const atOnce = 16
-	share := subtree.MaxRows / 2 / int(d.Env.FSMap.MaxRanks)
-	if d.Subtrees.Len() <= share || d.exports.running > 0 {
-		return
-	}
-	roots := d.Subtrees.Roots()
-	first := int(d.Env.Now/d.intervalNs) * atOnce
-	for i := range min(atOnce, len(roots)-share) {
-		row := roots[(first+i)%len(roots)]
-		d.Open(row.Ino, func(in *cache.Inode) {
-			if in == nil || row.ImportedFrag() || !d.mayReturn(in) {
-				return
-			}
-			d.Export(migrate.Move{Ino: row.Ino, To: row.Rank, Why: "nobody uses it"}, func(e errno.Code) {
-				if e != errno.OK {
-					d.Env.Infof("balancer: the unused %s stays: %s", row.Path, migrate.Explain(e))
-				}
-			})
-		})
-	}
-}
-
-func (d *Driver) mayReturn(in *cache.Inode) bool {
-	unused := in.Dir() == nil || d.Load.Idle(&in.Dir().Load)
-	return unused && entriesBelow(in) <= maxEntries && d.mustStay(in) == "" && !d.Pins.Hashed(in)
 }

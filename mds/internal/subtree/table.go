@@ -37,9 +37,11 @@ type Row struct {
 	// Importing.
 	Installing bool
 
+	// Imported.
+	Idle int // intervals without use
+
 	// An imported fragment.
 	AttrSeq    uint64 // of the last attributes taken from its directory
-	Idle       int    // intervals without use
 	MustMerge  bool   // its own fragments are merged so that it can return
 	MustDetach bool   // or they return one by one
 }
