@@ -31,6 +31,7 @@ func (noKernel) Mounted() bool                                                  
 func (noKernel) Prunes() bool                                                   { return true }
 func (noKernel) Prune(...wire.Ino)                                              {}
 func (noKernel) DropNames(*op.Op, wire.Ino) bool                                { return true }
+func (noKernel) DropDir(*op.Op, wire.Ino)                                       {}
 func (noKernel) EndWatches(*op.Op, wire.Ino)                                    {}
 func (noKernel) Policy() CachePolicy                                            { return CacheReaders }
 func (noKernel) BaseBytes() int64                                               { return 0 }

@@ -19,14 +19,28 @@ func (n *notifier) Uses(ino wire.Ino, isDir bool) bool {
 }
 
 // usesDir drops the name, because the cached names below a directory keep it from being pruned.
-func (n *notifier) usesDir(node uint64) bool {
-	if at, ok := n.places.placeOf(node); ok {
-		if n.dev.dropName(at) != nil {
-			return false
+func (n *notifier) usesDir(node uint64) bool { return n.dropDirNode(node) == nil && n.has(node) }
+
+// DropDir lets the kernel forget a deleted directory.
+func (n *notifier) DropDir(ino wire.Ino) error {
+	for _, node := range n.places.nodes(ino) {
+		if err := n.dropDirNode(node); err != nil {
+			return err
 		}
-		n.places.removed(node)
 	}
-	return n.has(node)
+	return nil
+}
+
+func (n *notifier) dropDirNode(node uint64) error {
+	at, named := n.places.placeOf(node)
+	if !named {
+		return nil
+	}
+	if err := n.dev.dropName(at); err != nil {
+		return err
+	}
+	n.places.removed(node)
+	return nil
 }
 
 // has reports whether the kernel has a node now. A FORGET would tell only later.

@@ -38,7 +38,7 @@ type Data interface {
 type Cache interface {
 	Drop(in *inode.Inode)
 	Capped(in *inode.Inode)       // it has a cap
-	LinksChanged(in *inode.Inode) // another host may have deleted a file that the kernel knows
+	LinksChanged(in *inode.Inode) // another host may have deleted an inode that the kernel knows
 }
 
 // Delegations keeps Fx of directories apart from the other bits.

@@ -180,7 +180,7 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 		m.Cache.Drop(in) // its space must not wait for this client; the release is the answer
 		in.At.SendReleases()
 		return
-	case !in.IsDir():
+	default:
 		m.Cache.LinksChanged(in)
 	}
 	m.Update(in)

@@ -149,6 +149,20 @@ func (c *Cache) DropNames(o *op.Op, ino wire.Ino) (all bool) {
 	return all
 }
 
+// dirDropper is a Notifier that can drop the name of a directory. It may block.
+type dirDropper interface{ DropDir(wire.Ino) error }
+
+// DropDir drops the name of a deleted directory.
+func (c *Cache) DropDir(o *op.Op, ino wire.Ino) {
+	if n, able := c.notifier.(dirDropper); able {
+		o.Unlocked(func() {
+			if err := n.DropDir(ino); err != nil { // the mount is detached
+				c.inodes.Env.Log.Debug().Err(err).Stringer("ino", ino).Msg("drop the name of a deleted directory")
+			}
+		})
+	}
+}
+
 // watchEnder is a Notifier that can show the kernel that a file has no links. It may block.
 type watchEnder interface{ EndWatches(wire.Ino) error }
 

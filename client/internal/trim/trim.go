@@ -34,6 +34,8 @@ type Kernel interface {
 	DropNames(o *op.Op, ino wire.Ino) bool
 	// EndWatches ends the inotify watches of a deleted file, which keep the kernel from forgetting it.
 	EndWatches(o *op.Op, ino wire.Ino)
+	// DropDir drops the name of a deleted directory, and with it the cached names below it.
+	DropDir(o *op.Op, ino wire.Ino)
 }
 
 // Trimmer has the inodes that nobody has open.
@@ -49,7 +51,7 @@ type Trimmer struct {
 	Kernel    Kernel
 	MaxIdle   int
 	Idle      inode.List // the kernel has forgotten them
-	// Suspects are unused files that the kernel knows and that may be deleted. Their link count is read
+	// Suspects are unused inodes that the kernel knows and that may be deleted. Their link count is read
 	// before the kernel is told anything, because dropping a name detaches what is mounted on it.
 	Suspects *inode.Set
 
@@ -61,6 +63,9 @@ type Trimmer struct {
 // Unused lets go of an inode at once if its last name is gone, so that the rank can purge it.
 // Otherwise newer ones push it out.
 func (t *Trimmer) Unused(in *inode.Inode) {
+	if in.IsDir() && in.TakeLinkDoubt() {
+		t.checkSoon(in)
+	}
 	if in.Kernel.Lookups() > 0 {
 		if in.Cap.ID() != 0 {
 			t.known.Touch(in)
@@ -237,9 +242,11 @@ func mayBeDeleted(in *inode.Inode) bool {
 	return !in.IsDir() && in.Cap.ID() != 0 && (!in.Cap.Implemented().Has(caps.LinkShared) || in.Attr.Nlink == 0)
 }
 
-// LinksChanged follows the revoke of Ls on a file that the kernel knows and nobody has open.
+// LinksChanged follows the revoke of Ls on an inode that the kernel knows and nobody has open.
 func (t *Trimmer) LinksChanged(in *inode.Inode) {
-	t.Kernel.Prune(in.Ino)
+	if !in.IsDir() {
+		t.Kernel.Prune(in.Ino)
+	}
 	t.checkSoon(in)
 }
 
@@ -278,7 +285,12 @@ func (t *Trimmer) checkSuspects() {
 }
 
 func (t *Trimmer) checkLinks(o *op.Op, in *inode.Inode) error {
-	if in.Referenced() || in.Kernel.Lookups() == 0 || !mayBeDeleted(in) || t.Inodes.Sessions.Closing {
+	switch {
+	case t.Inodes.Sessions.Closing:
+		return nil
+	case in.IsDir():
+		return t.checkDir(o, in)
+	case in.Referenced() || in.Kernel.Lookups() == 0 || !mayBeDeleted(in):
 		return nil
 	}
 	if err := t.Requests.Refresh(o, in, wire.MaskLink); err != nil {
@@ -296,6 +308,32 @@ func (t *Trimmer) checkLinks(o *op.Op, in *inode.Inode) error {
 	}
 	if in.Attr.Nlink == 0 && t.deleted[in.Ino] { // more than a name holds it
 		t.Kernel.EndWatches(o, in.Ino)
+	}
+	return nil
+}
+
+// checkDir makes the kernel forget a deleted directory. The kernel keeps one for any cached name below
+// it, such as .snap or a name that was not found. The name is dropped in the second round, so that a
+// watcher hears of the deletion first.
+func (t *Trimmer) checkDir(o *op.Op, in *inode.Inode) error {
+	if in.Cap.ID() == 0 { // then the rank does not keep it for this client
+		return nil
+	}
+	if in.Referenced() {
+		in.DoubtLinks()
+		return nil
+	}
+	if err := t.Requests.Refresh(o, in, wire.MaskLink); err != nil {
+		return err
+	}
+	switch {
+	case in.Attr.Nlink > 0:
+	case in.Kernel.Lookups() == 0:
+		in.Reconsider()
+	case t.deleted[in.Ino]:
+		t.Kernel.DropDir(o, in.Ino)
+	default:
+		t.Suspects.Add(in)
 	}
 	return nil
 }

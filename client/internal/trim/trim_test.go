@@ -29,6 +29,7 @@ func (k others) DropNames(_ *op.Op, ino wire.Ino) bool {
 	return true
 }
 
+func (k others) DropDir(_ *op.Op, ino wire.Ino)    { k.w.Note("drop directory %d", ino) }
 func (k others) EndWatches(_ *op.Op, ino wire.Ino) { k.w.Note("end watches of %d", ino) }
 
 func (k others) Prune(inos ...wire.Ino) {
@@ -164,6 +165,25 @@ func TestKernelHearsOfASuspectOnlyOnceItIsDeleted(t *testing.T) {
 				w.Reply(w.Asked(wire.OpGetattr), wire.Reply{Target: st})
 			}
 			w.Noted(want)
+		})
+	}
+}
+
+// The kernel keeps a directory for any cached name below it.
+func TestADeletedDirectoryLosesItsName(t *testing.T) {
+	for links, want := range map[uint32][]string{0: {"drop directory 7"}, 2: nil} {
+		run(t, true, func(w *ct.World, tr *trim.Trimmer) {
+			dir := known(w.Cache(ct.DirStat(7, caps.Pin)))
+			w.With(dir, func(*op.Op) { tr.LinksChanged(dir) })
+			for range 1 + len(want) {
+				w.Noted()
+				w.Pass(time.Second)
+				st := ct.DirStat(7, caps.Pin)
+				st.Attr.Nlink = links
+				w.Reply(w.Asked(wire.OpGetattr), wire.Reply{Target: st})
+			}
+			w.Pass(5 * time.Second)
+			w.Noted(want...)
 		})
 	}
 }
