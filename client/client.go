@@ -231,15 +231,8 @@ func (c *Client) Close(ctx context.Context) error {
 		}
 	}
 	for _, s := range c.sessions.All() {
-		for err == nil && s.IsOpen() {
-			changed := s.Changed.Next()
-			o.Unlocked(func() {
-				select {
-				case <-changed:
-				case <-ctx.Done():
-					err = ctx.Err()
-				}
-			})
+		if err == nil {
+			err = s.AwaitClosed(ctx, o)
 		}
 	}
 	return err

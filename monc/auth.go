@@ -34,3 +34,14 @@ func (w *authWatch) dialled(err error, monitors int) {
 		}
 	}
 }
+
+// completeKeys turns a change of the key map into the whole map.
+func (h *handler) completeKeys(m *wire.MonMaps) (err error) {
+	if m.KeyChange != nil {
+		m.Keys, err = m.KeyChange.Apply(h.keys)
+	}
+	if m.Keys != nil {
+		h.keys = m.Keys
+	}
+	return err
+}

@@ -351,6 +351,7 @@ type handler struct {
 	led    atomic.Bool
 	err    error
 	closed chan struct{}
+	keys   *wire.KeyMap // the last on this connection
 }
 
 // Frames takes in maps and replies.
@@ -359,6 +360,11 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 	for i := range batch {
 		switch m := batch[i].Msg.(type) {
 		case *wire.MonMaps:
+			if err := h.completeKeys(m); err != nil { // a new connection begins with a whole map
+				h.c.cfg.Log.Warn().Err(err).Msg("the monitor's list of keys is unusable")
+				conn.Close()
+				return
+			}
 			if first := !h.led.Swap(true); first || m.Rates != nil {
 				h.c.rates.Store(m.Rates)
 			}

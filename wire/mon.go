@@ -79,6 +79,8 @@ type MonMaps struct {
 	Settings *Settings `wire:"optional,3"` // all of them, first on each connection and then when they change
 
 	Rates *RateLimits `wire:"optional,3"` // likewise, for a client: those that can apply to its key
+
+	KeyChange *KeyMapChange `wire:"optional,6"` // in place of Keys
 }
 
 // MonNotLeader answers any request to a monitor that does not lead.

@@ -57,14 +57,16 @@ func csiCmd() *cobra.Command {
 	cmd.Flags().StringVar(&o.StateDir, "state-dir", "", "`directory` for the mounts' keys and logs (default: PATH.state)")
 	cmd.Flags().StringVar(&cacheDir, "cache-dir", "", "`directory` on the node in which its volumes cache file data")
 	cmd.Flags().StringVar(&cacheSize, "cache-size", "", "`size` of that cache (default: most of the free space)")
+	cmd.Flags().StringVar(&o.NodeSecret, "node-secret", "", "`name` of a Secret in which the controller keeps the seal and the monitors")
+	cmd.Flags().StringVar(&o.MonitorsFile, "monitors-file", "", "`file` in which a node finds those monitors")
 	cmd.Flags().BoolVar(&o.HostMounts, "host-mounts", false, "run mounts outside this container, so that they outlive it")
 	return cmd
 }
 
-// kubeCmd holds the verbs that only the Helm chart and the driver run.
+// kubeCmd holds the verbs that only the Helm chart and the driver run, and those for repairs in a pod.
 func kubeCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "kube", Short: "Helpers of the Helm chart", Hidden: true}
-	cmd.AddCommand(kubeServerCmd(), kubeReadyCmd(),
+	cmd.AddCommand(kubeServerCmd(), kubeReadyCmd(), kubeUpgradeCmd(),
 		&cobra.Command{Use: "probe ENDPOINT", Short: "Check that a CSI driver answers", Args: cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error { return csi.Probe(cmd.Context(), args[0]) }},
 		&cobra.Command{Use: "link TARGET NAME", Short: "Make a symbolic link, unless it exists", Args: cobra.ExactArgs(2),
@@ -77,6 +79,7 @@ func kubeCmd() *cobra.Command {
 		&cobra.Command{Use: "host-exec PROGRAM [ARG...]", Short: "Run a program outside this container",
 			Args: cobra.MinimumNArgs(1), DisableFlagParsing: true,
 			RunE: func(_ *cobra.Command, args []string) error { return host.Exec(args) }})
+	cmd.AddCommand(kubeFileCmds()...)
 	return cmd
 }
 
@@ -93,19 +96,37 @@ func kubeServerCmd() *cobra.Command {
 	o.Settings.Flags(cmd.Flags(), "osd_size", "log_level", "metrics_listen")
 	cmd.Flags().StringVar(&o.Founder, "founder", "", "`name` of the server that creates the cluster")
 	cmd.Flags().StringVar(&o.Secret, "secret", "", "`name` of the Secret for the admin configuration")
+	cmd.Flags().StringVar(&o.Selector, "selector", "", "`labels` of the servers' pods")
+	cmd.Flags().StringVar(&o.ZoneLabel, "zone-label", "", "`label` of the node that names its zone")
+	cmd.Flags().StringVar(&o.StateFile, "state-file", "", "`file` for the readiness probe")
+	return cmd
+}
+
+func kubeUpgradeCmd() *cobra.Command {
+	var u serverpod.Upgrade
+	cmd := &cobra.Command{Use: "upgrade NODE...", Short: "Check and prepare an upgrade of the chart", Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, nodes []string) error {
+			u.Nodes = nodes
+			return u.Prepare(cmd.Context())
+		}}
+	cmd.Flags().StringVar(&u.Secret, "secret", "", "`name` of the Secret with the admin configuration")
+	cmd.Flags().StringVar(&u.Selector, "selector", "", "`labels` of the servers' pods")
+	cmd.Flags().StringVar(&u.OldSet, "old-set", "", "`name` of the StatefulSet of version 0.5.0")
 	return cmd
 }
 
 func kubeReadyCmd() *cobra.Command {
 	var f confFlags
-	cmd := &cobra.Command{Use: "ready", Short: "Check that this server has caught up", Args: cobra.NoArgs,
+	var stateFile string
+	cmd := &cobra.Command{Use: "ready", Short: "Check that a drain may count on this server", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			env, err := f.tool()
 			if err != nil {
 				return err
 			}
-			return serverpod.Ready(cmd.Context(), env)
+			return serverpod.Ready(cmd.Context(), env, stateFile)
 		}}
+	cmd.Flags().StringVar(&stateFile, "state-file", "", "`file` that the pod's server writes")
 	f.add(cmd)
 	return cmd
 }

@@ -86,6 +86,7 @@ var exampleArgs = map[string]string{
 	"volume info":      "web",
 	"volume key":       "web --out web.conf",
 	"volume ls":        "",
+	"volume pvs":       "--storage-class capstan",
 	"volume resize":    "web --size 20GiB",
 	"volume rm":        "web",
 	"auth ca":          "",

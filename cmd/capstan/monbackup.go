@@ -19,9 +19,17 @@ func monBackupCmd() *cobra.Command {
 	var w where
 	cmd := &cobra.Command{Use: "backup FILE", Short: "Save the monitors' maps and keys", Args: cobra.ExactArgs(1),
 		Long: "Saves the monitors' state. The file includes the key of the cluster's CA: keep it secret.\n" +
-			"An encrypted cluster seals the file with its secret.",
+			"An encrypted cluster seals the file with its secret. With the name -, it goes to standard output.",
 		RunE: w.run(func(cmd *cobra.Command, args []string) error {
-			s, err := monbackup.Save(cmd.Context(), w.admin, args[0])
+			var s monbackup.Summary
+			var err error
+			name, messages := args[0], cmd.OutOrStdout()
+			if name == "-" {
+				name, messages = "standard output", cmd.ErrOrStderr()
+				s, err = monbackup.Print(cmd.Context(), w.admin, cmd.OutOrStdout())
+			} else {
+				s, err = monbackup.Save(cmd.Context(), w.admin, name)
+			}
 			if err != nil {
 				return err
 			}
@@ -29,7 +37,7 @@ func monBackupCmd() *cobra.Command {
 			if s.Secret != "" {
 				sealed = ", sealed with the secret " + s.Secret
 			}
-			_, err = printable.Fprintf(cmd.OutOrStdout(), "saved epoch %d of cluster %s to %s%s\n", s.Epoch, s.Cluster, args[0], sealed)
+			_, err = printable.Fprintf(messages, "saved epoch %d of cluster %s to %s%s\n", s.Epoch, s.Cluster, name, sealed)
 			return err
 		})}
 	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)

@@ -34,7 +34,7 @@ const (
 func volumeCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "volume", Short: "Manage directories with their own quota and key"}
 	cmd.AddCommand(volumeCreateCmd(), volumeAdoptCmd(), volumeListCmd(), volumeInfoCmd(), volumeResizeCmd(), volumeRemoveCmd(),
-		volumeKeyCmd())
+		volumeKeyCmd(), volumePVsCmd())
 	return cmd
 }
 

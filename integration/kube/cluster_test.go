@@ -28,6 +28,7 @@ func needKubernetes(t testing.TB) cluster {
 		if t.Failed() {
 			out, err := run("", `kubectl get pods,pvc,volumeattachments -A -o wide
 				kubectl get events -A --field-selector type=Warning,reason!=MissingClusterDNS | tail -n 30
+				kubectl -n capstan get statefulsets,pdb
 				tail -n 15 log/node?/pods/*/{driver,server}/* node?/lib/capstan-csi/*/volumes/*/mount.log`)
 			t.Log(out, err)
 		}
@@ -132,17 +133,17 @@ func claim(name, class, mode string) string {
 // pod runs the workload without root, with a claim at /data.
 type pod struct {
 	name, node, claim, subPath, args string
-	user                             int // added to 1000
+	user, group                      int // added to 1000, and to the fsGroup 2000
 }
 
 func (p pod) manifest() string {
 	return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {
   nodeSelector: {kubernetes.io/hostname: %s}, restartPolicy: Never,
-  securityContext: {runAsNonRoot: true, runAsUser: %d, runAsGroup: %[3]d, fsGroup: 2000},
-  volumes: [{name: data, persistentVolumeClaim: {claimName: %s}}],
+  securityContext: {runAsNonRoot: true, runAsUser: %d, runAsGroup: %[3]d, fsGroup: %[7]d},
+  volumes: [{name: data, persistentVolumeClaim: {claimName: %[4]s}}],
   containers: [{name: main, image: "localhost/workload:test", args: [%s],
     volumeMounts: [{name: data, mountPath: /data, subPath: %q}]}]}}`,
-		p.name, p.node, 1000+p.user, p.claim, p.args, p.subPath)
+		p.name, p.node, 1000+p.user, p.claim, p.args, p.subPath, 2000+p.group)
 }
 
 const mountStatus = "capstan daemon $(findmnt -ln -t fuse.capstan -o TARGET | grep globalmount) status --json"

@@ -2,7 +2,7 @@ package kube
 
 import "fmt"
 
-const inServer = "kubectl -n capstan exec capstan-server-0 -- capstan "
+const inServer = "kubectl -n capstan exec capstan-server-node1-0 -- capstan "
 
 // storeSecrets puts the lines of local files into the Secret of the disks.
 func (c cluster) storeSecrets(files string) {
@@ -23,7 +23,7 @@ func encryptServers(c cluster) {
 	c.storeSecrets("first")
 	c.underLoad("conversion", func() {
 		c.sh("helm upgrade capstan ./chart -n capstan --reuse-values --set servers.encryptionSecret=disks")
-		c.sh("kubectl -n capstan rollout status statefulset/capstan-server")
+		c.awaitRollout()
 		c.Log(c.sh(inServer + "encryption convert"))
 	})
 	c.await("9 of 9 places are encrypted", inServer+"encryption status")

@@ -12,10 +12,7 @@ import (
 // Each step builds on those before it.
 func TestKubernetes(t *testing.T) {
 	needKubernetes(t)
-	for _, step := range []struct {
-		name string
-		run  func(cluster)
-	}{
+	runSteps(t, []step{
 		{"install", install},
 		{"two pods share a claim", shareClaim},
 		{"quota and expansion", fillAndExpand},
@@ -38,7 +35,16 @@ func TestKubernetes(t *testing.T) {
 		{"outside cluster", outsideCluster},
 		{"nothing tried to leave the network", stayedInside},
 		{"lost node", loseNode},
-	} {
+	})
+}
+
+type step struct {
+	name string
+	run  func(cluster)
+}
+
+func runSteps(t *testing.T, steps []step) {
+	for _, step := range steps {
 		if !t.Run(step.name, func(t *testing.T) { step.run(cluster{t}) }) {
 			return
 		}
@@ -47,6 +53,9 @@ func TestKubernetes(t *testing.T) {
 
 func install(c cluster) {
 	c.fails("set either cluster.secret", "helm template ./chart")
+	const render = "helm template ./chart --set 'servers.nodes={a,b,c}',servers.metrics.rules=true"
+	c.prints(c.sh(render), render)
+	c.await("alert: CapstanNoQuorum", render)
 	c.installWithServers()
 	c.await("192.0.2.3:6789", `kubectl -n capstan get secret capstan-admin -o jsonpath='{.data.capstan\.conf}' | base64 -d | grep mon_addrs`)
 	c.await("node3", "kubectl -n capstan exec deploy/capstan-controller -c driver -- capstan server ls")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -105,7 +106,7 @@ func killKubelet(c cluster) {
 func upgradeDriver(c cluster) {
 	c.sh("helm upgrade capstan ./chart -n capstan --reuse-values --set image.tag=next --wait")
 	next := c.sh("sha256sum capstan/bin/capstan | cut -c1-16")
-	c.await("["+next+" "+next+" "+next+"]", `echo "[$(basename -a node?/lib/capstan-csi/*/bin/* | xargs)]"`)
+	c.await("["+strings.TrimSpace(strings.Repeat(next+" ", 4))+"]", `echo "[$(basename -a node?/lib/capstan-csi/*/bin/* | xargs)]"`)
 	pid, _ := c.mountProcess()
 	c.prints("next", onNode("node1", "tail -c 5 /proc/"+pid+"/exe"))
 }

@@ -67,12 +67,24 @@ func (c cluster) awaitReady(want ...string) {
 	})
 }
 
+// awaitRollout waits as the guide does, until all servers have their new pods and are ready.
+func (c cluster) awaitRollout() {
+	c.Helper()
+	const all = " -n capstan --timeout 10m -l app.kubernetes.io/component=server"
+	c.await("", "kubectl wait statefulsets --for 'jsonpath={.status.updatedReplicas}=1'"+all)
+	c.await("", "kubectl wait statefulsets --for 'jsonpath={.status.readyReplicas}=1'"+all)
+	c.await("", "kubectl wait pods --for condition=Ready"+all)
+}
+
 func (c cluster) awaitHealthy() {
 	c.Helper()
 	c.await("3 of 3 in the quorum", admin+"status")
 	c.await(`"health":"ok"`, admin+"status --json | tr -d ' '")
 	c.awaitReady("node1", "node2", "node3")
 }
+
+// longestPause is what a pod may have to wait while a majority of the servers runs.
+const longestPause = 15 * time.Second
 
 // underLoad runs work while the pod "logger" writes. It must get no error and lose no record.
 func (c cluster) underLoad(what string, work func()) {
@@ -84,6 +96,9 @@ func (c cluster) underLoad(what string, work func()) {
 	if len(r.Errors) > 0 {
 		c.Fatalf("%s: the logger got %q", what, r.Errors)
 	}
+	if r.Pause > longestPause {
+		c.Errorf("%s: a write and fsync took %v", what, r.Pause)
+	}
 	c.sh(inPod("b", fmt.Sprint("workload check /data/sub ", r.Records)))
 	c.Logf("%s: longest write and fsync %v", what, r.Pause.Round(time.Millisecond))
 }
@@ -94,7 +109,7 @@ func upgradeServers(c cluster) {
 		c.sh("helm upgrade capstan ./chart -n capstan --reuse-values " +
 			"--set servers.imageTag=$(helm show chart chart | sed -n 's/^appVersion: //p' | tr -d '\"') " +
 			fmt.Sprint("--set servers.metrics.port=9283,servers.minReadySeconds=", minReady.Seconds()))
-		c.sh("kubectl -n capstan rollout status statefulset/capstan-server")
+		c.awaitRollout()
 	})
 	pods := c.servers()
 	for i, p := range pods[1:] {

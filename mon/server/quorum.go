@@ -71,6 +71,7 @@ func (d *Daemon) begin() error {
 	d.loop(d.watchFitness)
 	d.loop(d.replaceDeadMonitors)
 	d.loop(d.watchClocks)
+	d.loop(d.seekMovedPeers)
 	d.loop(func() { d.disk.Run(d.ctx, d.cfg.Dir, "", d.log) })
 	d.joining.Store(!d.votes()) // also one that was stopped before it voted
 	d.loop(d.watchQuorum)

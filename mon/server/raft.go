@@ -68,6 +68,7 @@ func (d *Daemon) openRaft(how beginning) error {
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout, rc.CommitTimeout = t, t, t/2, max(t/20, time.Millisecond)
 	p.port = &raftPort{ready: make(chan struct{})}
 	p.peers = &streams{Listener: p.port, net: cfg.Net, self: raftAddress(d.member, cfg.self().RaftAddr), cluster: cfg.Cluster, open: map[*greeted]struct{}{}}
+	p.peers.moved = &d.moved
 	p.peers.stuck = func() bool { return d.diskDelay() >= deadDisk }
 	// One request at a time turns off Raft's pipeline. After a failed append nobody reads the pipeline's
 	// replies, so a later send can block for good. The follower then gets heartbeats but no entries.

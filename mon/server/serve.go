@@ -22,7 +22,7 @@ type conn struct {
 	firstOSD   wire.Epoch // the first that it had or got; all that is known if it cannot use a delta
 	fs         wire.Epoch
 	mon        wire.Epoch
-	keys       uint64
+	keys       *wire.KeyMap
 	settings   *wire.Settings
 	rates      *wire.RateLimits
 }
@@ -319,10 +319,8 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 		m.MonMap = s.Mon.Encode()
 		always = true
 	}
-	if s.Keys != nil && s.Keys.Epoch > cn.keys {
-		m.Keys = d.keys.KeyMap(s.Keys, cn.c.Identity())
-		always = true
-	}
+	keys := d.addKeys(m, cn, s.Keys)
+	always = always || keys != nil
 	settings := cmp.Or(s.Settings, noSettings)
 	if settings != cn.settings && cn.c.Level() >= wire.Level3 {
 		m.Settings, always = settings, true
@@ -334,9 +332,7 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 		return false
 	}
 	cn.settings, cn.rates = settings, s.Rates
-	if m.Keys != nil {
-		cn.keys = m.Keys.Epoch
-	}
+	cn.keys = cmp.Or(keys, cn.keys)
 	if withOSD {
 		cn.osd, cn.firstOSD = max(cn.osd, s.OSD.Epoch), cmp.Or(cn.firstOSD, cn.osd, s.OSD.Epoch)
 	}

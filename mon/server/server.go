@@ -146,8 +146,9 @@ type Daemon struct {
 	queued chan struct{}
 	flush  map[*conn]struct{} // written to during this step
 
-	encoded encodings
-	reports int // under way
+	encoded   encodings
+	keyChange lastKeyChange
+	reports   int // under way
 
 	raftTerm  uint64 // in which leader took office
 	clock     listeningClock
@@ -157,6 +158,7 @@ type Daemon struct {
 	agreed  agreedtime.Reference // by uptime
 
 	events eventQueue
+	moved  movedPeers
 
 	disk  diskprobe.Probe
 	unfit chan string // why the core wants another monitor to lead; unbuffered, since it repeats that

@@ -48,6 +48,7 @@ type streams struct {
 	net     msgr.Network
 	self    raft.ServerAddress
 	cluster wire.UUID
+	moved   *movedPeers // may be nil
 	stuck   func() bool // Raft cannot answer for now; may be nil
 
 	served sync.WaitGroup // streams that raft's transport still reads
@@ -101,6 +102,9 @@ func (a raftAddr) String() string { return string(a) }
 // Dial implements raft.StreamLayer.
 func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	member, addr := splitRaftAddress(to)
+	if s.moved != nil {
+		addr = s.moved.resolve(member, addr)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	c, err := s.net.Dial(ctx, addr)

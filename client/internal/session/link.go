@@ -65,7 +65,7 @@ func (s *Session) run() {
 		return
 	}
 	const firstPause = 20 * time.Millisecond
-	for pause := firstPause; !t.Closing && t.Denial == nil && !op.Fired(s.env.Closed); {
+	for pause := firstPause; s.needsLink() && t.Denial == nil && !op.Fired(s.env.Closed); {
 		changed := t.Net.Changed()
 		addr, holder, state := t.Net.Rank(s.Rank)
 		ready := state == clustermap.RankActive || s.Known() &&
@@ -115,7 +115,7 @@ func (s *Session) connect(o *op.Op, addr string, holder wire.Instance) *receiver
 	// After a restart on a fixed port, the holder's successor answers there. The next map would make
 	// the client reconnect a second time, and a rank evicts a client that does so.
 	net, isNet := l.(NetLink)
-	if isNet && net.Peer() != holder && !s.env.Wrong.Has(wrong.AnyDaemonAtAddress) || life != t.Life || t.Closing {
+	if isNet && net.Peer() != holder && !s.env.Wrong.Has(wrong.AnyDaemonAtAddress) || life != t.Life || !s.needsLink() {
 		o.Unlocked(l.Close)
 		return nil
 	}

@@ -148,6 +148,10 @@ func (s *Session) onOpened(o *op.Op, m *wire.SessionOpened) {
 
 func (s *Session) onReconnected(o *op.Op, m *wire.Reconnected) {
 	s.set.RaiseBarrier(m.Barrier)
+	if !m.Known && s.set.Closing { // only the reply to the close was lost
+		s.Handle(o, &wire.SessionClosed{})
+		return
+	}
 	if !m.Known {
 		s.env.Log.Warn().Int32("rank", int32(s.Rank)).Stringer("with", m.RankInstance).
 			Msg("the rank does not know this session any more")

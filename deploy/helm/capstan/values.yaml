@@ -5,14 +5,21 @@ cluster:
   secret: ""
 
 servers:
-  # The nodes that run a server each. The first one creates the cluster. Their addresses must not
-  # change. With three, any one may fail.
+  # The nodes that run a server each. With three, any one may fail. Change one name at a time.
   nodes: []
+  # Those of them whose pods run without their daemons, for a repair.
+  idle: []
   # Holds the monitor and the keys on each of them, and the data unless there are disks.
   dataDir: /var/lib/capstan
   # Empty directories that exist on each of them, one on each disk. Use one below the mount point,
-  # such as /mnt/disk1/osd, so that the server does not start while the disk is not mounted.
+  # such as /mnt/disk1/osd, so that no OSD starts there while the disk is not mounted. A blank device,
+  # such as /dev/disk/by-id/..., makes the server's pod privileged.
   disks: []
+  # Takes the place of that list on some nodes, such as {node4: [/mnt/nvme1/osd]}.
+  nodeDisks: {}
+  # A label of the nodes, such as topology.kubernetes.io/zone. Replicas are then kept in different zones,
+  # once there are enough.
+  zoneLabel: ""
   # The most that an OSD may store, such as 500GiB. The default is nine tenths of its file system.
   # On kubelet's own disk it is half of the space that is left until kubelet evicts pods.
   osdSize: ""
@@ -20,7 +27,7 @@ servers:
   # one. dataDir and disks must be on ext4 with the feature "encrypt", or on LUKS. Keep a copy outside
   # Kubernetes: without it all data is lost.
   encryptionSecret: ""
-  # Keeps the servers on this tag when image.tag changes.
+  # Keeps the servers on this tag, 0.6.0 or later, when image.tag changes.
   imageTag: ""
   # With OnDelete, a change restarts no server until you delete its pod.
   updateStrategy: RollingUpdate
@@ -29,14 +36,15 @@ servers:
   metrics:
     # Serves each server's metrics on this port of its node, such as 9283, without authentication.
     port: 0
-    # Adds a PodMonitor for the Prometheus operator, with these labels.
+    # These add a PodMonitor and the alert rules for the Prometheus operator, with these labels.
     podMonitor: false
+    rules: false
     labels: {}
-  priorityClassName: system-cluster-critical
+  priorityClassName: system-node-critical
   tolerations: []
-  # The metadata cache may grow to a quarter of the memory limit or, without one, of the node's memory.
+  # The metadata cache may grow to a quarter of the requested memory.
   resources:
-    requests: {cpu: 250m, memory: 1Gi}
+    requests: {cpu: 250m, memory: 2Gi}
 
 # The image of `make image` or the Dockerfile. It holds capstan, its S3 gateway and the CSI sidecars.
 image:
@@ -54,8 +62,7 @@ logLevel: info
 seLinuxType: spc_t
 
 # A Secret whose entry "secret" has 32 or more random characters. It encrypts keys on their way to
-# the nodes. The chart generates one, but can keep it across upgrades only if Helm talks to the
-# cluster: with `helm template` or Argo CD, supply your own.
+# the nodes. By default the controller makes one, and keeps it in the file system.
 sealSecret: ""
 
 storageClass:

@@ -178,7 +178,7 @@ func (w *workshop) fill(dir wire.Ino, spec Spec, from origin) error {
 	if err := w.setLimit(dir, wire.QuotaBytesXattr, 0, 0); err != nil { // the xattr counts, and the clone may be full
 		return err
 	}
-	if err := w.Setxattr(w.caller(), dir, sourceXattr, []byte(spec.Source.String()), 0); err != nil {
+	if err := w.Setxattr(w.caller(), dir, SourceXattr, []byte(spec.Source.String()), 0); err != nil {
 		return err
 	}
 	_, used, err := w.Quota(w.caller(), dir)

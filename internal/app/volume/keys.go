@@ -72,8 +72,8 @@ func (m *Manager) checkReservedKey(ctx context.Context, v Info) error {
 	if !m.hasKeys() {
 		return nil
 	}
-	keys, err := auth.Admin(m.env.MonCommand).List(ctx)
 	want := identity(v, "")
+	keys, err := auth.Admin(m.env.MonCommand).Search(ctx, auth.KeyFilter{NamePrefix: want.Name})
 	matches := func(key auth.Entry) bool {
 		return key.Name == want.Name && key.Path == want.Path && key.ReadOnly == want.ReadOnly
 	}
@@ -94,17 +94,17 @@ func (m *Manager) Fence(ctx context.Context, name, host string) error {
 	if err := CheckName(name); err != nil {
 		return err
 	}
-	return m.revoke(ctx, func(key auth.Entry) bool { return key.Name == keyName(name, host) })
+	return m.revoke(ctx, auth.KeyFilter{NamePrefix: keyName(name, host)}, func(key auth.Entry) bool { return key.Name == keyName(name, host) })
 }
 
 // revokeAll revokes every key that is confined to a volume.
 func (m *Manager) revokeAll(ctx context.Context, name string) error {
-	return m.revoke(ctx, func(key auth.Entry) bool { return strings.HasPrefix(key.Path+"/", Path(name)+"/") })
+	return m.revoke(ctx, auth.KeyFilter{Below: Path(name)}, func(auth.Entry) bool { return true })
 }
 
 // revokeOwn revokes the keys that were made for an adopted volume.
 func (m *Manager) revokeOwn(ctx context.Context, v Info) error {
-	return m.revoke(ctx, func(key auth.Entry) bool {
+	return m.revoke(ctx, auth.KeyFilter{NamePrefix: keyName(v.Name, "")}, func(key auth.Entry) bool {
 		name, _, _ := strings.Cut(key.Name, "@")
 		return name == keyName(v.Name, "") && key.Path == v.Path
 	})
@@ -112,17 +112,17 @@ func (m *Manager) revokeOwn(ctx context.Context, v Info) error {
 
 // FenceOthers revokes a volume's keys of all hosts but one.
 func (m *Manager) FenceOthers(ctx context.Context, name, host string) error {
-	return m.revoke(ctx, func(key auth.Entry) bool {
-		return strings.HasPrefix(key.Name, keyName(name, "")+"@") && key.Name != keyName(name, host)
+	return m.revoke(ctx, auth.KeyFilter{NamePrefix: keyName(name, "") + "@"}, func(key auth.Entry) bool {
+		return key.Name != keyName(name, host)
 	})
 }
 
-func (m *Manager) revoke(ctx context.Context, match func(auth.Entry) bool) error {
+func (m *Manager) revoke(ctx context.Context, among auth.KeyFilter, match func(auth.Entry) bool) error {
 	if !m.hasKeys() {
 		return nil
 	}
 	admin := auth.Admin(m.env.MonCommand)
-	keys, err := admin.List(ctx)
+	keys, err := admin.Search(ctx, among)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (m *Manager) revoke(ctx context.Context, match func(auth.Entry) bool) error
 		}
 	}
 	if err != nil { // somebody else may have revoked them meanwhile
-		if keys, listErr := admin.List(ctx); listErr == nil && !slices.ContainsFunc(keys, match) {
+		if keys, listErr := admin.Search(ctx, among); listErr == nil && !slices.ContainsFunc(keys, match) {
 			return nil
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const sourceXattr = "trusted.capstan.source"
+// SourceXattr is on the directory of a clone, and names its Source.
+const SourceXattr = "trusted.capstan.source"
 
 // Source is what a new volume is a clone of. At most one field is set.
 type Source struct {
@@ -21,7 +22,7 @@ type Source struct {
 func (s Source) String() string { return s.Snapshot + s.Volume }
 
 func (t *tree) checkSource(dir wire.Ino, want Source) error {
-	got, err := t.Getxattr(t.caller(), dir, sourceXattr)
+	got, err := t.Getxattr(t.caller(), dir, SourceXattr)
 	if errors.Is(err, syscall.ENODATA) || err == nil && string(got) != want.String() {
 		return fmt.Errorf("%w, and is no clone of %q", ErrExists, want)
 	}

@@ -83,12 +83,6 @@ func (a Admin) Require(ctx context.Context, force bool) error {
 	return err
 }
 
-// List returns the keys by name, then the join tokens.
-func (a Admin) List(ctx context.Context) ([]Entry, error) {
-	reply, err := a.call(ctx, "ls")
-	return append([]Entry{}, reply.Entries...), err
-}
-
 // Revoke revokes a key or a join token.
 func (a Admin) Revoke(ctx context.Context, name string) error {
 	_, err := a.call(ctx, "revoke", name)

@@ -72,6 +72,9 @@ type Authority struct {
 	maps atomic.Pointer[keyMaps]
 	file keyMapFile
 
+	// lastGeneral is the epoch before the last edit that was not just about a key of a client or an administrator.
+	lastGeneral atomic.Uint64
+
 	leadsSince atomic.Pointer[time.Time]
 
 	editing sync.Mutex // held from the checks of an edit to its commit
@@ -161,6 +164,17 @@ func foreign(own credentials, ring *keyring.Ring) bool {
 
 // KeyMap is what a subscriber with this identity is told of ring.
 func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
+	switch m := a.views(ring); {
+	case to == nil:
+		return m.all
+	case to.Role == wire.RoleDaemon:
+		return m.withSecret
+	default:
+		return m.daemons
+	}
+}
+
+func (a *Authority) views(ring *keyring.Ring) *keyMaps {
 	m := a.maps.Load()
 	if m == nil || m.all.Epoch != ring.Epoch {
 		m = &keyMaps{all: ring.Map(false), daemons: ring.Map(true)}
@@ -171,19 +185,39 @@ func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
 		}
 		a.maps.Store(m)
 	}
-	switch {
-	case to == nil:
-		return m.all
-	case to.Role == wire.RoleDaemon:
-		return m.withSecret
+	return m
+}
+
+// Outdates reports whether the holder of a map needs that of ring. Mounts and tools meet only daemons, so the
+// many changes of other keys do not concern them. A new leader has only new connections, which get any map.
+func (a *Authority) Outdates(ring *keyring.Ring, held *wire.KeyMap) bool {
+	if ring.Epoch <= held.Epoch {
+		return false
 	}
-	return m.daemons
+	return !held.DaemonsOnly || held.Epoch <= a.lastGeneral.Load() || !slices.Equal(held.Keys, a.views(ring).daemons.Keys)
+}
+
+// concernsAll reports whether an edit may change what a map of only the daemons' keys says.
+func concernsAll(ring *keyring.Ring, e *keyring.Edit) bool {
+	switch {
+	case e.AddKey != nil:
+		return e.AddKey.Identity.Role == wire.RoleDaemon
+	case e.Revoke != "":
+		k, found := ring.ByName(e.Revoke)
+		return !found || k.Identity.Role == wire.RoleDaemon
+	}
+	return e.Fetched == 0
 }
 
 func (a *Authority) commit(e keyring.Edit) error {
 	e.Now = a.cfg.Now().UnixMicro()
-	if _, err := a.mon.Ring().Apply(&e); err != nil { // keeps refused edits out of the log
+	ring := a.mon.Ring()
+	e.Many = e.AddKey != nil && ring != nil && len(ring.Keys) >= keyring.FewKeys
+	if _, err := ring.Apply(&e); err != nil { // keeps refused edits out of the log
 		return err
+	}
+	if ring != nil && concernsAll(ring, &e) {
+		a.lastGeneral.Store(ring.Epoch)
 	}
 	if err := a.mon.Commit(e); err != nil {
 		return err

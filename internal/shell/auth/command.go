@@ -34,6 +34,7 @@ type commandReply struct {
 	Mons     []clustermap.MonInfo `json:"mons"`
 	Optional bool                 `json:"optional"` // keys are not required yet
 	Entries  []Entry              `json:"entries,omitempty"`
+	More     bool                 `json:"more,omitempty"`    // Entries are one page
 	Private  []byte               `json:"private,omitempty"` // of a shared key
 	CA       CAStatus             `json:"ca,omitzero"`
 	Removal  Removal              `json:"removal,omitzero"`
@@ -58,6 +59,8 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 		err = keyring.ErrOpen
 	case is("ls", 0):
 		reply.Entries = entries(a.mon.Ring(), a.cfg.Now())
+	case is("search", 3):
+		reply.Entries, reply.More = a.search(KeyFilter{words[1], words[2]}, words[3])
 	case is("ca", 0):
 		reply.CA = caStatus(a.mon.Ring())
 	case is("ca-dependents", 0):

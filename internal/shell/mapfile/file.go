@@ -27,10 +27,15 @@ const (
 
 const maxBytes = 256 << 20
 
+// Encode returns the content of a file of this kind.
+func (k Kind) Encode(payload []byte) []byte {
+	sum := sha256.Sum256(payload)
+	return slices.Concat([]byte(k+"\n"), sum[:], payload)
+}
+
 // Write replaces the file at path atomically and durably. Only its owner may read it.
 func (k Kind) Write(path string, payload []byte) error {
-	sum := sha256.Sum256(payload)
-	if err := atomicfile.Write(path, slices.Concat([]byte(k+"\n"), sum[:], payload), 0o600); err != nil {
+	if err := atomicfile.Write(path, k.Encode(payload), 0o600); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/wire"
@@ -24,6 +26,12 @@ type Monitor struct {
 // PrivateMonitor starts a Monitor for one test, which may revoke its keys and replace its CA.
 func PrivateMonitor(t testing.TB) *Monitor {
 	t.Helper()
+	return PrivateMonitorWith(t, nil)
+}
+
+// PrivateMonitorWith starts one that has further keys. Their ids are chosen for them.
+func PrivateMonitorWith(t testing.TB, keys []keyring.Key) *Monitor {
+	t.Helper()
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -36,6 +44,7 @@ func PrivateMonitor(t testing.TB) *Monitor {
 	server.Path = filepath.Join(dir, "capstan.conf")
 	adminKey, err := createKeys(dir, server)
 	check(err)
+	check(appendKeys(filepath.Join(dir, auth.SeedFile), keys))
 	check(server.Save(server.Path))
 	env, err := connect.DaemonEnv(server, zerolog.Nop())
 	check(err)
@@ -46,4 +55,25 @@ func PrivateMonitor(t testing.TB) *Monitor {
 	check(monitor.WaitLeader(t.Context()))
 	server.MonAddrs = []string{monitor.Addr()}
 	return &Monitor{Daemon: monitor, Env: env, AdminKey: adminKey}
+}
+
+// appendKeys skips the checks of an edit, which look at all keys.
+func appendKeys(seedFile string, keys []keyring.Key) error {
+	data, err := os.ReadFile(seedFile)
+	if err != nil {
+		return err
+	}
+	var ring keyring.Ring
+	if err := wire.Unmarshal(data, &ring); err != nil {
+		return err
+	}
+	for _, key := range keys {
+		ring.Epoch++
+		key.Identity.Key = wire.KeyID(ring.Epoch)
+		ring.Keys = append(ring.Keys, key)
+	}
+	if data, err = wire.Append(nil, &ring); err != nil {
+		return err
+	}
+	return os.WriteFile(seedFile, data, 0o600)
 }

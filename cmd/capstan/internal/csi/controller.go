@@ -93,6 +93,11 @@ func (c *controller) CreateVolume(ctx context.Context, req *spec.CreateVolumeReq
 	if err := c.volumes.LimitRates(ctx, want); err != nil {
 		return nil, err
 	}
+	if claim := claimOf(req); claim.Name != "" {
+		if err := c.registry.RecordClaim(ctx, v.Name, claim); err != nil {
+			return nil, err
+		}
+	}
 	made := describe(v)
 	made.ContentSource = req.VolumeContentSource
 	return &spec.CreateVolumeResponse{Volume: made}, nil
@@ -111,7 +116,10 @@ func (c *controller) DeleteVolume(ctx context.Context, req *spec.DeleteVolumeReq
 	if err := c.registry.CheckFree(ctx, req.VolumeId, ""); err != nil {
 		return nil, err
 	}
-	return reply, ignoreNotFound(c.volumes.Remove(ctx, req.VolumeId))
+	if err := ignoreNotFound(c.volumes.Remove(ctx, req.VolumeId)); err != nil {
+		return nil, err
+	}
+	return reply, c.registry.ForgetClaim(ctx, req.VolumeId)
 }
 
 func ignoreNotFound(err error) error {

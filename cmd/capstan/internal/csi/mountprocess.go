@@ -52,6 +52,7 @@ func (n *node) ensureMounted(ctx context.Context, r *record, want capability, pu
 		return err
 	}
 	r.Build = n.host.Build
+	r.Options = slices.DeleteFunc(r.Options, func(o string) bool { return o == "ro" }) // from version 0.5.0
 	if err := r.saveWithConfig(config); err != nil {
 		return err
 	}
@@ -75,7 +76,11 @@ func beyondRecovery(err error) bool {
 // config returns a configuration with this node's key for a volume.
 func (n *node) config(ctx context.Context, id string, want capability, publishContext map[string]string, fenced bool) (string, error) {
 	if n.seal != nil {
-		return n.seal.open(publishContext, id, n.id)
+		config, err := n.seal.open(publishContext, id, n.id)
+		if err != nil {
+			return "", err
+		}
+		return withMonitors(config, n.monitorsFile)
 	}
 	if fenced {
 		nodes, err := n.controller.registry.Nodes(ctx, id)

@@ -29,6 +29,8 @@ type node struct {
 	locks   volumeLocks
 	probes  singleflight.Group
 
+	monitorsFile string
+
 	cache       mount.Cache
 	cacheSecret string // from which each volume's is derived; empty: its key serves
 
@@ -51,7 +53,7 @@ func newNode(o Options, c *controller, seal *sealer) (*node, error) {
 	}
 	return &node{
 		id: o.NodeID, log: o.Log, host: h, records: records(filepath.Join(dir, "volumes")),
-		seal: seal, controller: c, cache: o.Cache, cacheSecret: o.SealSecret,
+		seal: seal, controller: c, cache: o.Cache, cacheSecret: o.SealSecret, monitorsFile: o.MonitorsFile,
 	}, nil
 }
 
@@ -117,11 +119,15 @@ func (n *node) NodeStageVolume(ctx context.Context, req *spec.NodeStageVolumeReq
 	}
 	path := filepath.Clean(req.StagingTargetPath)
 	return &spec.NodeStageVolumeResponse{}, n.change(ctx, req.VolumeId, func(r *record) error {
-		if r.Staging != path || !slices.Equal(r.Options, want.options) {
+		// A later pod may need to write, so only the bind mounts are read-only.
+		writable := func(options []string) []string {
+			return slices.DeleteFunc(slices.Clone(options), func(o string) bool { return o == "ro" })
+		}
+		if r.Staging != path || !slices.Equal(writable(r.Options), writable(want.options)) {
 			if err := checkStageable(r, path); err != nil {
 				return err
 			}
-			r.Staging, r.Options = path, want.options
+			r.Staging, r.Options = path, writable(want.options)
 		}
 		return n.ensureMounted(ctx, r, want, req.PublishContext)
 	})

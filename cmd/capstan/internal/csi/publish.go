@@ -26,7 +26,7 @@ func (n *node) NodePublishVolume(ctx context.Context, req *spec.NodePublishVolum
 		if r.Staging != filepath.Clean(req.StagingTargetPath) {
 			return status.Errorf(codes.FailedPrecondition, "volume %s is not staged at %q", r.id, req.StagingTargetPath)
 		}
-		flags := bindFlags(slices.Concat(r.Options, want.options))
+		flags := bindFlags(want.options)
 		if req.Readonly {
 			flags |= unix.MS_RDONLY
 		}
@@ -35,6 +35,9 @@ func (n *node) NodePublishVolume(ctx context.Context, req *spec.NodePublishVolum
 		}
 		// Kubelet stages only for the first pod, and the mount may have died since.
 		if err := n.ensureMounted(ctx, r, want, req.PublishContext); err != nil {
+			return err
+		}
+		if err := n.checkShared(r, target, flags, want); err != nil {
 			return err
 		}
 		// A restarted kubelet publishes again for running pods, which may have changed the mode.
@@ -63,10 +66,30 @@ func checkPublishable(r *record, target string, flags uintptr, onePod bool) erro
 	case table.at(target) == nil:
 	case !ours:
 		return errOccupied(target)
-	case earlier != flags:
+	case earlier != flags && earlier != flags|bindFlags(r.Options): // version 0.5.0 added those of the first pod
 		return status.Errorf(codes.AlreadyExists, "volume %s is already published at %s with other options", r.id, target)
 	}
 	return nil
+}
+
+// checkShared notices what a pod cannot get, because all pods of a node share one mount process.
+func (n *node) checkShared(r *record, target string, flags uintptr, want capability) error {
+	if _, again := r.Targets[target]; again {
+		return nil
+	}
+	if slices.Contains(r.Options, "ro") && flags&unix.MS_RDONLY == 0 {
+		return status.Errorf(codes.FailedPrecondition,
+			"version 0.5.0 has mounted volume %s read-only on this node: stop its other pods here once", r.id)
+	}
+	if !slices.Equal(processOptions(r.Options), processOptions(want.options)) {
+		n.log.Warn().Str("volume", r.id).Strs("options", r.Options).Msg("a pod asks for other mount options, and gets those of the first")
+	}
+	return nil
+}
+
+// processOptions leaves out those that each bind mount has for itself.
+func processOptions(options []string) []string {
+	return slices.DeleteFunc(slices.Clone(options), func(o string) bool { return bindFlags([]string{o})|bindFlags([]string{"no" + o}) != 0 })
 }
 
 // bindFlags returns the flags that each bind mount has for itself. Access time flags are inherited.
@@ -106,32 +129,6 @@ func (n *node) bind(staging, target string, flags uintptr) error {
 		flags |= unix.MS_RDONLY
 	}
 	return n.host.Mount("", target, unix.MS_BIND|unix.MS_REMOUNT|flags)
-}
-
-// applyGroup leaves an adopted directory as it is.
-func (n *node) applyGroup(ctx context.Context, r *record, gid int, publishContext map[string]string) error {
-	at, err := n.place(ctx, r.id, publishContext)
-	if err != nil || at.adopted() {
-		return err
-	}
-	return grantGroup(r.Staging, gid)
-}
-
-// grantGroup gives a volume's root to a group. What is created below inherits the group through
-// the setgid bit, so no tree is walked.
-func grantGroup(root string, gid int) error {
-	const bits = unix.S_ISGID | unix.S_IRWXG
-	var st unix.Stat_t
-	if err := unix.Stat(root, &st); err != nil {
-		return err
-	}
-	if int(st.Gid) == gid && st.Mode&bits == bits {
-		return nil
-	}
-	if err := os.Chown(root, -1, gid); err != nil {
-		return err
-	}
-	return unix.Chmod(root, st.Mode&0o7777|bits)
 }
 
 func (n *node) NodeUnpublishVolume(ctx context.Context, req *spec.NodeUnpublishVolumeRequest) (*spec.NodeUnpublishVolumeResponse, error) {

@@ -42,10 +42,12 @@ type Options struct {
 
 	Cluster    *connect.Env // with an admin key; nil: no controller service
 	SealSecret string       // shared by the controller and the nodes that have no Cluster
+	NodeSecret string       // in which the controller gives those nodes the seal and the monitors; may be empty
 
-	NodeID     string // empty: no node service
-	StateDir   string // empty: beside the socket
-	HostMounts bool   // run mounts outside this container
+	NodeID       string // empty: no node service
+	StateDir     string // empty: beside the socket
+	HostMounts   bool   // run mounts outside this container
+	MonitorsFile string // has the monitors' present addresses; may be empty
 }
 
 // Serve runs the driver until ctx ends. Its mounts keep running.
@@ -53,6 +55,16 @@ func Serve(ctx context.Context, o Options) (err error) {
 	socket, err := socketPath(o.Endpoint)
 	if err != nil {
 		return err
+	}
+	ctx, restart := context.WithCancelCause(ctx)
+	defer restart(nil)
+	if o.NodeSecret != "" && o.Cluster != nil {
+		secret, err := openNodeSecret(ctx, o)
+		if err != nil {
+			return err
+		}
+		o.SealSecret = secret.seal
+		go func() { restart(secret.keep(ctx)) }()
 	}
 	seal, err := newSealer(o.SealSecret)
 	if err != nil {
@@ -104,7 +116,11 @@ func Serve(ctx context.Context, o Options) (err error) {
 		server.GracefulStop()
 	})()
 	o.Log.Info().Str("endpoint", o.Endpoint).Str("driver", o.Name).Str("node", o.NodeID).Msg("serving")
-	return errors.Join(server.Serve(listener), context.Cause(revoked))
+	err = errors.Join(server.Serve(listener), context.Cause(revoked))
+	if errors.Is(context.Cause(ctx), errNewMonitors) {
+		return errors.Join(err, errNewMonitors)
+	}
+	return err
 }
 
 func socketPath(endpoint string) (string, error) {

@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -37,6 +36,9 @@ func (v Verdict) Hopeless() bool {
 	return slices.ContainsFunc(v.Reasons, func(r Reason) bool { return r.Lasting })
 }
 
+// Why gives the reasons in one line.
+func (v Verdict) Why() string { return reasonsText(v.Reasons) }
+
 func reasonsText(reasons []Reason) string {
 	var texts []string
 	for _, r := range reasons {
@@ -63,33 +65,11 @@ func (c *Cluster) OKToStop(ctx context.Context, servers []string, deadline time.
 }
 
 func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) {
-	q, quorumErr := c.quorum(ctx, c.mons.MonMap()) // first, since it may take seconds
-	v, err := c.view(ctx, servers)
+	s, err := c.Survey(ctx)
 	if err != nil {
 		return Verdict{}, err
 	}
-	all, err := c.Servers(ctx)
-	if err != nil {
-		return Verdict{}, err
-	}
-	v.others = slices.DeleteFunc(all, func(s mon.ServerRow) bool { return v.has(s.Name) })
-	coded, err := c.codedPGs(ctx, v)
-	if err != nil {
-		return Verdict{}, err
-	}
-	ofRanks, err := c.rankReasons(ctx, v)
-	if err != nil {
-		return Verdict{}, err
-	}
-	reasons := []Reason{}
-	if refused, ok := errors.AsType[*mon.Refused](quorumErr); ok {
-		reasons = append(reasons, Reason{Check: "quorum", Text: refused.Text})
-	} else {
-		reasons = append(reasons, v.quorumReasons(q)...)
-	}
-	reasons = append(append(reasons, v.pgReasons()...), ofRanks...)
-	reasons = append(reasons, v.shardReasons(coded)...)
-	return Verdict{Servers: servers, Safe: len(reasons) == 0, Reasons: reasons}, nil
+	return c.JudgeOn(ctx, s, servers...)
 }
 
 func (v view) quorumReasons(q quorum) []Reason {

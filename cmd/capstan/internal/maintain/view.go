@@ -80,6 +80,10 @@ func (c *Cluster) Servers(ctx context.Context, names ...string) ([]mon.ServerRow
 	if err != nil || len(names) == 0 {
 		return rows, err
 	}
+	return selectServers(rows, names)
+}
+
+func selectServers(rows []mon.ServerRow, names []string) ([]mon.ServerRow, error) {
 	for _, name := range names {
 		if !slices.ContainsFunc(rows, func(r mon.ServerRow) bool { return r.Name == name }) {
 			return nil, &mon.Refused{Errno: mon.ENOENT, Text: fmt.Sprintf("no server %q: `capstan server ls` lists them", name)}

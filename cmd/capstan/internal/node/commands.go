@@ -93,8 +93,18 @@ func (s *server) identify(ctx context.Context, d *disk) (id wire.OSDID, err erro
 			return 0, err
 		}
 	}
+	mounted := d.Mount
+	if id != wire.NoOSD && mounted == d.Path && mounted != "" { // the pods of version 0.5.0 had a mount there
+		mounted = mountPoint(d.Path)
+	}
 	s.stateMu.Lock()
 	defer s.stateMu.Unlock()
+	if mounted != d.Mount && mounted != "/" {
+		d.Mount = mounted
+		if err := s.state.save(); err != nil {
+			return 0, err
+		}
+	}
 	switch {
 	case id != wire.NoOSD && id != d.OSD:
 		if blockdev.Is(d.Path) && slices.ContainsFunc(s.state.Disks, func(o *disk) bool { return o.OSD == id }) {

@@ -38,6 +38,10 @@ type Setup struct {
 	Client    bool
 
 	SecretFrom secret.Source // empty: what the directory remembers, or no encryption
+
+	// Succeeds, for Join, is a server that has lost its directory. This one takes its record, and with it its
+	// name and monitor. A disk that it lists was in that directory, and is replaced by a blank one.
+	Succeeds *mon.Server
 }
 
 // ConfPath is the host's configuration file.
@@ -213,7 +217,12 @@ func (o Setup) joinServer(ctx context.Context, token string, parsed auth.Token) 
 	if err = cmp.Or(route.CheckReachable(o.Advertise), err); err != nil {
 		return "", err
 	}
-	if earlier, err := loadState(o.Dir); err == nil {
+	if former := o.Succeeds; former != nil {
+		s.ID = former.ID
+		for _, d := range former.Disks {
+			s.Disks = append(s.Disks, &disk{Disk: d})
+		}
+	} else if earlier, err := loadState(o.Dir); err == nil {
 		s.ID = earlier.ID // the monitors may have registered it
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return "", err

@@ -29,12 +29,25 @@ securityContext:
 securityContext: {{ if .Values.seLinuxType }}{seLinuxOptions: {type: {{ quote .Values.seLinuxType }}}}{{ else }}{}{{ end }}
 {{- end }}
 
-{{- define "capstan.sealEnv" -}}
-- name: CAPSTAN_CSI_SEAL_SECRET
-  valueFrom:
-    secretKeyRef:
-      name: {{ .Values.sealSecret | default (printf "%s-seal" .Release.Name) }}
-      key: secret
+{{- define "capstan.serverSelector" -}}
+app.kubernetes.io/name=capstan,app.kubernetes.io/instance={{ .Release.Name }},app.kubernetes.io/component=server
+{{- end }}
+
+{{/* The name of a node's StatefulSet, which may have 52 characters and no dot. It takes (list $ NODE). */}}
+{{- define "capstan.serverName" -}}
+{{- $name := printf "%s-server-%s" (first .).Release.Name (toString (last .)) }}
+{{- if or (gt (len $name) 52) (contains "." $name) }}
+{{- printf "%s-%s" ($name | replace "." "-" | trunc 43 | trimSuffix "-") (sha256sum $name | trunc 8) }}
+{{- else }}{{ $name }}{{ end }}
+{{- end }}
+
+{{/* The directory of the node through which a server sees a disk. It lies above the disk's mount point if
+it can, so that a pod starts without a dead disk, and sees a new one. */}}
+{{- define "capstan.diskParent" -}}
+{{- $system := list "/" "/etc" "/home" "/run" "/tmp" "/usr" "/var" "/var/lib" "/var/lib/capstan" }}
+{{- if not (has (dir (dir .)) $system) }}{{ dir (dir .) }}
+{{- else if not (has (dir .) $system) }}{{ dir . }}
+{{- else }}{{ . }}{{ end }}
 {{- end }}
 
 {{- define "capstan.driverProbes" -}}

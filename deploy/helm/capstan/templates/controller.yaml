@@ -26,7 +26,14 @@ spec:
             - --driver-name={{ .Values.driverName }}
             - --conf=/etc/capstan/capstan.conf
             - --log-level={{ .Values.logLevel }}
-          env: {{- include "capstan.sealEnv" . | nindent 12 }}
+            - --node-secret={{ .Release.Name }}-nodes
+          env:
+            - name: CAPSTAN_CSI_SEAL_SECRET
+              valueFrom:
+                secretKeyRef: # the default is the one that the chart of version 0.5.0 has left
+                  name: {{ .Values.sealSecret | default (printf "%s-seal" .Release.Name) }}
+                  key: secret
+                  optional: {{ empty .Values.sealSecret }}
           {{- include "capstan.unprivileged" . | nindent 10 }}
           {{- include "capstan.driverProbes" . | nindent 10 }}
           resources: {{ toJson .Values.controller.resources }}
@@ -34,6 +41,7 @@ spec:
             - {name: socket, mountPath: /csi}
             - {name: conf, mountPath: /etc/capstan}
             - {name: admin, mountPath: /run/capstan-admin, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
         {{- $sidecars := list "provisioner" "attacher" "resizer" }}
         {{- if include "capstan.snapshots" . }}{{ $sidecars = append $sidecars "snapshotter" }}{{ end }}
         {{- range $sidecars }}
@@ -46,7 +54,9 @@ spec:
             - --retry-interval-max=30s
             - --leader-election
             - --feature-gates=ReleaseLeaderElectionOnExit=true
-            {{- if eq . "resizer" }}
+            {{- if eq . "provisioner" }}
+            - --extra-create-metadata
+            {{- else if eq . "resizer" }}
             - --handle-volume-inuse-error=false # so that it need not watch pods
             {{- else if eq . "snapshotter" }}
             - --feature-gates=CSIVolumeGroupSnapshot={{ not (empty (include "capstan.groupSnapshots" $)) }}
@@ -59,6 +69,7 @@ spec:
       volumes:
         - {name: socket, emptyDir: {}}
         - {name: conf, emptyDir: {}}
+        - {name: tmp, emptyDir: {}}
         - name: admin
           secret:
             secretName: {{ .Values.cluster.secret | default (printf "%s-admin" .Release.Name) }}

@@ -10,14 +10,8 @@ spec:
   attachRequired: true # detaching fences the node
   fsGroupPolicy: File # kubelet leaves it to the driver
   volumeLifecycleModes: [Persistent]
-{{- if not .Values.sealSecret }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace (printf "%s-seal" .Release.Name) }}
 ---
+# The controller stores the seal and the monitors' addresses here.
 apiVersion: v1
 kind: Secret
-metadata: {{- include "capstan.metadata" (list . "seal") | nindent 2 }}
-  annotations:
-    helm.sh/resource-policy: keep # attachments outlive the release
-data:
-  secret: {{ dig "data" "secret" (randAlphaNum 48 | b64enc) $old }}
-{{- end }}
+metadata: {{- include "capstan.metadata" (list . "nodes") | nindent 2 }}

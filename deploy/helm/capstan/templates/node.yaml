@@ -28,6 +28,7 @@ spec:
             - --node-id=$(NODE_NAME)
             - --state-dir={{ $state }}
             - --host-mounts
+            - --monitors-file=/run/capstan-cluster/monitors
             {{- with .Values.node.cacheDir }}
             - {{ printf "--cache-dir=%s" . | quote }}
             {{- end }}
@@ -38,7 +39,13 @@ spec:
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            {{- include "capstan.sealEnv" . | nindent 12 }}
+            - name: CAPSTAN_CSI_SEAL_SECRET
+              valueFrom:
+                {{- if .Values.sealSecret }}
+                secretKeyRef: {name: {{ .Values.sealSecret }}, key: secret}
+                {{- else }}
+                secretKeyRef: {name: {{ .Release.Name }}-nodes, key: seal}
+                {{- end }}
           securityContext: {privileged: true, readOnlyRootFilesystem: true}
           {{- include "capstan.driverProbes" . | nindent 10 }}
           resources: {{ toJson .Values.node.resources }}
@@ -46,6 +53,7 @@ spec:
             - {name: socket, mountPath: /csi}
             - {name: state, mountPath: {{ $state }}}
             - {name: control, mountPath: /run/capstan}
+            - {name: cluster, mountPath: /run/capstan-cluster, readOnly: true}
             - {name: pods, mountPath: {{ $kubelet }}/pods, mountPropagation: Bidirectional}
             - name: staging
               mountPath: {{ $kubelet }}/plugins/kubernetes.io/csi/{{ .Values.driverName }}
@@ -69,6 +77,8 @@ spec:
           hostPath: {path: {{ $state }}, type: DirectoryOrCreate}
         - name: control
           hostPath: {path: /run/capstan, type: DirectoryOrCreate}
+        - name: cluster
+          secret: {secretName: {{ .Release.Name }}-nodes, optional: true, items: [{key: monitors, path: monitors}]}
         - name: pods
           hostPath: {path: {{ $kubelet }}/pods, type: Directory}
         - name: staging

@@ -19,3 +19,13 @@ spec:
         - {targetLabel: job, replacement: "capstan/{{ .Release.Namespace }}/{{ .Release.Name }}"}
         - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_node_name]}
 {{- end }}
+{{- if dig "metrics" "rules" false .Values.servers }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {{- include "capstan.metadata" (list . "alerts") | nindent 2 }}
+  {{- range $name, $value := .Values.servers.metrics.labels }}
+    {{ quote $name }}: {{ quote $value }}
+  {{- end }}
+spec: {{- .Files.Get "alerts.yml" | nindent 2 }}
+{{- end }}

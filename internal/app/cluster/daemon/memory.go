@@ -1,6 +1,10 @@
 package daemon
 
 import (
+	"cmp"
+	"os"
+	"strconv"
+
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/internal/base/lean"
@@ -11,12 +15,18 @@ import (
 // takes so long that an administrator should decide.
 const minMDSMemory, maxMDSMemory = 96 << 20, 64 << 30
 
+// requestEnv has the bytes that the pod of a server requests. Kubernetes promises it no more than that.
+const requestEnv = "CAPSTAN_MEMORY_REQUEST"
+
 // mdsMemory returns the memory budget of an MDS process.
 func mdsMemory(c *conf.Config, log zerolog.Logger) uint64 {
 	if c.MDSMemory != 0 {
 		return c.MDSMemory
 	}
 	available, err := lean.Available()
+	if requested, parseErr := strconv.ParseUint(os.Getenv(requestEnv), 10, 64); parseErr == nil && requested > 0 {
+		available, err = min(cmp.Or(available, requested), requested), nil
+	}
 	budget := automaticMDSMemory(available, c.MDSPerServer)
 	if err != nil {
 		log.Warn().Err(err).Uint64("bytes", budget).Msg("the MDS's memory budget is a guess: set mds_cache_memory")

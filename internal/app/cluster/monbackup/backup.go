@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 
@@ -72,6 +73,18 @@ func Save(ctx context.Context, c *adminc.Client, path string) (Summary, error) {
 	if _, _, err := read(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Summary{}, fmt.Errorf("choose another file name: %w", err)
 	}
+	return take(ctx, c, func(kind mapfile.Kind, state []byte) error { return kind.Write(path, state) })
+}
+
+// Print is Save for a stream.
+func Print(ctx context.Context, c *adminc.Client, w io.Writer) (Summary, error) {
+	return take(ctx, c, func(kind mapfile.Kind, state []byte) error {
+		_, err := w.Write(kind.Encode(state))
+		return err
+	})
+}
+
+func take(ctx context.Context, c *adminc.Client, write func(mapfile.Kind, []byte) error) (Summary, error) {
 	var newest Snapshot
 	errs := []error{errors.New("no monitor sent its state")}
 	for _, a := range survey(ctx, c) {
@@ -90,9 +103,9 @@ func Save(ctx context.Context, c *adminc.Client, path string) (Summary, error) {
 	case summary.Epoch == 0:
 		return summary, errors.New("the monitors that answer have not loaded a state: they need a quorum for that")
 	case newest.Sealed != nil:
-		return summary, mapfile.SealedBackup.Write(path, newest.Sealed.State)
+		return summary, write(mapfile.SealedBackup, newest.Sealed.State)
 	}
-	return summary, mapfile.Backup.Write(path, newest.State)
+	return summary, write(mapfile.Backup, newest.State)
 }
 
 // survey asks all monitors. If none answers at once, it gives them the time that a key service may need.

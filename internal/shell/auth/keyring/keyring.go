@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -16,8 +15,9 @@ import (
 
 // Limits of a ring.
 const (
-	MaxKeys   = 20000
-	MaxTokens = 1000 // that have not expired
+	MaxKeys   = 250_000
+	FewKeys   = 20_000 // the limit before version 0.6.0
+	MaxTokens = 1000   // that have not expired
 	MaxName   = 128
 	MaxPath   = 4095
 )
@@ -65,17 +65,19 @@ func (t Token) Name() string { return fmt.Sprintf("token:%x", t.Hash[:6]) }
 
 // ByName finds a key.
 func (r *Ring) ByName(name string) (Key, bool) {
-	return r.find(func(k Key) bool { return k.Identity.Name == name })
+	return r.find(func(k *Key) bool { return k.Identity.Name == name })
 }
 
 // ByPublic finds a key.
 func (r *Ring) ByPublic(public []byte) (Key, bool) {
-	return r.find(func(k Key) bool { return bytes.Equal(k.Public, public) })
+	return r.find(func(k *Key) bool { return bytes.Equal(k.Public, public) })
 }
 
-func (r *Ring) find(match func(Key) bool) (Key, bool) {
-	if i := slices.IndexFunc(r.Keys, match); i >= 0 {
-		return r.Keys[i], true
+func (r *Ring) find(match func(*Key) bool) (Key, bool) {
+	for i := range r.Keys {
+		if match(&r.Keys[i]) {
+			return r.Keys[i], true
+		}
 	}
 	return Key{}, false
 }

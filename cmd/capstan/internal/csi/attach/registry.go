@@ -5,6 +5,11 @@
 //	/.csi/attached/VOLUME/NODE
 //	/.csi/exclusive/VOLUME    while attached, it admits no second node
 //
+// Two more are the targets of symbolic links:
+//
+//	/.csi/claims/VOLUME       the claim for which it was made, as JSON
+//	/.csi/seal                the secret that encrypts keys on their way to the nodes
+//
 // The caller runs the changes to one volume in turn.
 package attach
 

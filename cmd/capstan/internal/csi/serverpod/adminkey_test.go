@@ -26,11 +26,12 @@ func TestSecretKeepsAValidAdminKey(t *testing.T) {
 	maintain := func(wantStores int, wantKey string) {
 		t.Helper()
 		stores := 0
-		check(maintainKey(ctx, local, shared, func() error { stores++; return nil }))
+		check(maintainKey(ctx, monitor.Env, shared, func() error { stores++; return nil }))
 		if name, err := auth.NameOfKey(shared.AuthKey); err != nil || name != wantKey || stores != wantStores {
 			t.Fatalf("key %q was stored %d times (%v), want %q and %d", name, stores, err, wantKey, wantStores)
 		}
 	}
+	maintain(1, "admin") // it gets the monitors
 	maintain(0, "admin")
 	check(admin.Revoke(ctx, "admin"))
 	maintain(1, "admin.kubernetes")
@@ -50,4 +51,7 @@ func TestSecretKeepsAValidAdminKey(t *testing.T) {
 		t.Error("the replacement still waits for the Secret's key")
 	}
 	maintain(0, "admin.kubernetes")
+
+	shared.AuthKey = "" // the Secret was lost
+	maintain(1, "admin.kubernetes")
 }

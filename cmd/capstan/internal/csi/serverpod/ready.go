@@ -4,153 +4,191 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/maintain"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// caughtUpFile exists in a server's directory once it has caught up since its start.
-const caughtUpFile = "caught-up"
-
-// Ready fails while this server is a reason why no other may stop. Kubernetes drains the node of an
-// unready server only if all others are ready, so a failure must not make those unready too.
+// Ready fails unless the disruption budget may count on this server. The budget lets Kubernetes evict any
+// server while all are ready, the unready one if there is just one, and otherwise none.
 //
-// A server is ready when it has caught up since its start, its monitor is in the quorum, and none of
-// its OSDs is down while PGs lack replicas. Refilling the PGs of another server's failed disk does not
-// make it unready.
-func Ready(ctx context.Context, env *connect.Env) error {
-	dir := filepath.Dir(env.Conf.Path)
-	name, err := node.NameIn(dir)
+// So a server is unready if it is at fault, and the others stay ready, which lets its node be drained. All are
+// unready if the budget would otherwise allow an eviction that `ok-to-stop` does not.
+func Ready(ctx context.Context, env *connect.Env, statePath string) error {
+	state, err := readState(statePath)
 	if err != nil {
 		return err
 	}
-	mons, err := env.DialMonitors(ctx)
+	if state.Waits != "" {
+		return errors.New(state.Waits)
+	}
+	name, err := node.NameIn(filepath.Dir(env.Conf.Path))
 	if err != nil {
 		return err
 	}
-	defer mons.Close()
-	if own, has := mons.MonMap().ByName(name); has {
-		if state, why := health.AskMon(ctx, env, own.Addr); state != health.MonLeads && state != health.MonFollows {
-			return fmt.Errorf("mon.%s is not in the quorum: %s", name, why)
+	if env, err = daemonKeyEnv(env.Conf); err != nil {
+		return err
+	}
+	cluster, err := maintain.Dial(ctx, env, time.Now())
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	survey, err := cluster.Survey(ctx)
+	if err != nil {
+		return err
+	}
+	v := view{Survey: survey, withPod: state.Servers}
+	evictable, err := v.evictable(name)
+	if err != nil {
+		return err
+	}
+	for _, server := range evictable {
+		verdict, err := cluster.JudgeOn(ctx, survey, server)
+		if err != nil {
+			return err
 		}
-	}
-	v := view{server: name, osds: mons.OSDMap(), fs: mons.FSMap()}
-	if err := v.checkDisks(); err != nil {
-		return err
-	}
-	mark := filepath.Join(dir, caughtUpFile)
-	if _, err := os.Stat(mark); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	planned, err := connect.Maintenance(ctx, mons)
-	if err != nil {
-		return err
-	}
-	for _, work := range planned {
-		v.mdsStopped = v.mdsStopped || work.Server == name && work.MDSStopped
-	}
-	if err := v.checkCaughtUp(); err != nil {
-		return err
-	}
-	return os.WriteFile(mark, nil, 0o644)
-}
-
-// forgetCaughtUp makes Ready wait until a starting server has caught up.
-func forgetCaughtUp(dir string) error {
-	if err := os.Remove(filepath.Join(dir, caughtUpFile)); !errors.Is(err, fs.ErrNotExist) {
-		return err
+		if err := v.checkStop(verdict); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// view is the cluster as one server sees it.
+// view is the cluster as a probe sees it.
 type view struct {
-	server string
-	osds   *clustermap.OSDMap
-	fs     *clustermap.FSMap
-
-	mdsStopped bool // by an administrator
+	maintain.Survey
+	withPod []string // empty: all servers
 }
 
-func (v view) ownOSDs() []wire.OSDID {
-	return slices.DeleteFunc(v.osds.OSDIDs(), func(id wire.OSDID) bool {
-		host, _ := v.osds.Crush.Parent(int32(id))
-		return host.Name != v.server
+func (v view) hasPod(server string) bool {
+	return len(v.withPod) == 0 || slices.Contains(v.withPod, server)
+}
+
+// evictable lists the servers that the budget would let go if self were ready. It fails if self is at fault.
+// Waiting for replicas is no fault while another server is down, whose failure has caused it.
+func (v view) evictable(self string) ([]string, error) {
+	var all []string
+	down, behind := map[string]error{}, map[string]error{}
+	waiting := v.waitingPGs()
+	for _, s := range v.Servers {
+		if !v.hasPod(s.Name) && s.Name != self {
+			continue
+		}
+		all = append(all, s.Name)
+		if err := v.checkDaemons(s, waiting != nil); err != nil {
+			down[s.Name] = err
+		} else if waiting[s.Name] > 0 {
+			behind[s.Name] = fmt.Errorf("%d PGs wait for a replica on this server", waiting[s.Name])
+		}
+	}
+	atFault := down
+	if len(down) == 0 {
+		atFault = behind
+	}
+	switch {
+	case !slices.Contains(all, self):
+		return nil, fmt.Errorf("the cluster has no server %s", self)
+	case atFault[self] != nil:
+		return nil, atFault[self]
+	case len(atFault) > 1:
+		return nil, nil
+	case len(atFault) == 1:
+		return slices.Collect(maps.Keys(atFault)), nil
+	case v.FS.Ranks[0].State != clustermap.RankActive:
+		return nil, errors.New("rank 0 is not active")
+	}
+	return all, nil
+}
+
+// checkStop accepts what no waiting would change, as in a cluster of one server.
+func (v view) checkStop(verdict maintain.Verdict) error {
+	verdict.Reasons = slices.DeleteFunc(verdict.Reasons, func(r maintain.Reason) bool { return r.Lasting })
+	if len(verdict.Reasons) == 0 {
+		return nil
+	}
+	text := fmt.Sprintf("no server is ready while %s cannot stop: %s", strings.Join(verdict.Servers, ", "), verdict.Why())
+	for _, s := range v.Servers {
+		if !v.hasPod(s.Name) && s.OSDsUp == 0 {
+			text += fmt.Sprintf("; if %s is gone for good, run `capstan server rm %[1]s`", s.Name)
+		}
+	}
+	return errors.New(text)
+}
+
+func osdsOf(m *clustermap.OSDMap, server string) []wire.OSDID {
+	return slices.DeleteFunc(m.OSDIDs(), func(id wire.OSDID) bool {
+		host, _ := m.Crush.Parent(int32(id))
+		return host.Name != server
 	})
 }
 
-// replicas returns the OSDs that are up and in sync for a PG, and whether they are too few.
-func (v view) replicas(pg wire.PGID) (ids []wire.OSDID, degraded bool) {
-	for _, m := range v.osds.PGs[pg].InSync {
-		if v.osds.IsUp(m) {
-			ids = append(ids, m.ID)
+// waitingPGs counts for each server the PGs that lack replicas and are to get one there. It returns nil if no
+// PG lacks any.
+func (v view) waitingPGs() (waiting map[string]int) {
+	for pg, config := range v.OSD.PGs {
+		var have []wire.OSDID
+		for _, m := range config.InSync {
+			if v.OSD.IsUp(m) {
+				have = append(have, m.ID)
+			}
 		}
-	}
-	return ids, len(ids) < v.osds.Pools[pg.Pool].Size
-}
-
-func (v view) checkDisks() error {
-	for _, id := range v.ownOSDs() {
-		if v.osds.OSDs[id].Up {
+		if len(have) >= v.OSD.Pools[pg.Pool].Size {
 			continue
 		}
-		if v.osds.OSDs[id].In {
-			return fmt.Errorf("osd.%d is down", id)
+		if waiting == nil {
+			waiting = map[string]int{}
 		}
-		for pg := range v.osds.PGs {
-			if _, degraded := v.replicas(pg); degraded {
-				return fmt.Errorf("osd.%d is down, and PGs lack replicas", id)
+		for _, id := range v.OSD.Wanted(pg) {
+			if host, _ := v.OSD.Crush.Parent(int32(id)); !slices.Contains(have, id) {
+				waiting[host.Name]++
 			}
 		}
 	}
-	return nil
+	return waiting
 }
 
-func (v view) checkCaughtUp() error {
-	own := v.ownOSDs()
-	if len(own) == 0 || len(v.osds.PGs) == 0 {
+// checkDaemons fails if one that a server should run is missing. A failed OSD stops counting once its data has
+// been copied elsewhere.
+func (v view) checkDaemons(s mon.ServerRow, degraded bool) error {
+	if s.Monitor && !slices.Contains(v.Present, s.Name) {
+		return fmt.Errorf("mon.%s is not in the quorum", s.Name)
+	}
+	own := osdsOf(v.OSD, s.Name)
+	if len(own) == 0 || len(v.OSD.PGs) == 0 {
 		return errors.New("no OSD of this server has started")
 	}
-	behind := 0
-	for pg := range v.osds.PGs {
-		have, degraded := v.replicas(pg)
-		if degraded && slices.ContainsFunc(v.osds.Wanted(pg), func(id wire.OSDID) bool {
-			return slices.Contains(own, id) && !slices.Contains(have, id)
-		}) {
-			behind++
+	for _, id := range own {
+		switch o := v.OSD.OSDs[id]; {
+		case o.Up:
+		case o.In:
+			return fmt.Errorf("osd.%d is down; if its disk is gone, run `capstan osd out %[1]d`", id)
+		case degraded:
+			return fmt.Errorf("osd.%d is down, and PGs lack replicas", id)
 		}
 	}
-	if behind > 0 {
-		return fmt.Errorf("%d PGs wait for a replica on this server", behind)
-	}
-	return v.checkRanks()
-}
-
-func (v view) checkRanks() error {
-	if v.fs.Ranks[0].State != clustermap.RankActive {
-		return errors.New("rank 0 is not active")
-	}
-	own := func(d clustermap.DaemonInfo) bool { return strings.TrimPrefix(d.Name, "mds.") == v.server }
-	registered := false
-	for rank, info := range v.fs.Ranks {
-		if info.State >= clustermap.RankCreating && info.State < clustermap.RankActive {
-			return fmt.Errorf("rank %d is in state %s", rank, info.State)
-		}
-		registered = registered || own(info.Daemon)
-	}
-	for _, d := range v.fs.Standbys {
-		registered = registered || own(d)
-	}
-	if !registered && !v.mdsStopped {
+	if !v.hasMDS(s.Name) && (s.Maintenance == nil || !s.Maintenance.MDSStopped) {
 		return errors.New("the MDS of this server has not started")
 	}
 	return nil
+}
+
+func (v view) hasMDS(server string) bool {
+	daemons := slices.Collect(maps.Values(v.FS.Standbys))
+	for _, rank := range v.FS.Ranks {
+		daemons = append(daemons, rank.Daemon)
+	}
+	return slices.ContainsFunc(daemons, func(d clustermap.DaemonInfo) bool {
+		name, _ := mon.SplitMDSName(d.Name)
+		return name == server
+	})
 }

@@ -3,10 +3,13 @@ package serverpod
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/maintain"
 	"github.com/capstan-fs/capstan/crush"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -64,37 +67,60 @@ func (c cluster) fail(id wire.OSDID, up, in bool) {
 	}
 }
 
+func (c cluster) view(withPod ...string) view {
+	v := view{Survey: maintain.Survey{OSD: c.osds, FS: c.fs, Present: []string{"h0", "h1", "h2"}}, withPod: withPod}
+	for i := range servers {
+		v.Servers = append(v.Servers, mon.ServerRow{Server: mon.Server{Name: fmt.Sprint("h", i)}, Monitor: i < 3})
+	}
+	return v
+}
+
 func TestOnlyTheServerAtFaultIsUnready(t *testing.T) {
 	for _, tc := range []struct {
-		name     string
-		change   func(cluster)
-		running  []int // the servers that are unready though they had caught up
-		starting []int // the servers that would not catch up after a restart
+		name      string
+		change    func(cluster)
+		withPod   string
+		unready   string
+		evictable string // whose stop the ready ones must judge
 	}{
-		{"healthy", func(cluster) {}, nil, nil},
-		{"dead disk", func(c cluster) { c.fail(2, false, true) }, []int{2}, []int{2}},
-		{"its data is being copied", func(c cluster) { c.fail(2, false, false) }, []int{2}, []int{0, 1, 3}},
-		{"its data has been copied", func(c cluster) { c.fail(2, false, false); c.recover() }, nil, nil},
-		{"restarted and behind", func(c cluster) { c.fail(1, true, true) }, nil, []int{1}},
-		{"no MDS", func(c cluster) { delete(c.fs.Standbys, wire.Instance{Num: 3}) }, nil, []int{3}},
-		{"a rank replays", func(c cluster) {
-			c.fs.Ranks[1] = clustermap.RankInfo{State: clustermap.RankReplay}
-		}, nil, []int{0, 1, 2, 3}},
+		{"healthy", func(cluster) {}, "", "", "h0 h1 h2 h3"},
+		{"dead disk", func(c cluster) { c.fail(2, false, true) }, "", "h2", "h2"},
+		{"its data is being copied", func(c cluster) { c.fail(2, false, false) }, "", "h2", "h2"},
+		{"its data has been copied", func(c cluster) { c.fail(2, false, false); c.recover() }, "", "", "h0 h1 h2 h3"},
+		{"restarted and behind", func(c cluster) { c.fail(1, true, true) }, "", "h1", "h1"},
+		{"no MDS", func(c cluster) { delete(c.fs.Standbys, wire.Instance{Num: 3}) }, "", "h3", "h3"},
+		{"two dead disks", func(c cluster) { c.fail(1, false, true); c.fail(2, false, true) }, "", "h1 h2", ""},
+		{"a dead server without a pod", func(c cluster) { c.fail(2, false, true) }, "h0 h1 h3", "", "h0 h1 h3"},
 	} {
 		c := newCluster(t)
 		tc.change(c)
-		var running, starting []int
-		for i := range servers {
-			v := view{server: fmt.Sprint("h", i), osds: c.osds, fs: c.fs}
-			if v.checkDisks() != nil {
-				running = append(running, i)
+		v := c.view(strings.Fields(tc.withPod)...)
+		var unready []string
+		for _, s := range v.Servers {
+			if !v.hasPod(s.Name) {
+				continue
 			}
-			if v.checkCaughtUp() != nil {
-				starting = append(starting, i)
+			if evictable, err := v.evictable(s.Name); err != nil {
+				unready = append(unready, s.Name)
+			} else if got := strings.Join(evictable, " "); got != tc.evictable {
+				t.Errorf("%s: %s judges %q, want %q", tc.name, s.Name, got, tc.evictable)
 			}
 		}
-		if !slices.Equal(running, tc.running) || !slices.Equal(starting, tc.starting) {
-			t.Errorf("%s: unready are %v, and %v after a restart; want %v and %v", tc.name, running, starting, tc.running, tc.starting)
+		if got := strings.Join(unready, " "); got != tc.unready {
+			t.Errorf("%s: unready are %q, want %q", tc.name, got, tc.unready)
 		}
+	}
+}
+
+func TestAnUnsafeStopMakesUnreadyUnlessItAlwaysIs(t *testing.T) {
+	v := newCluster(t).view("h0", "h1", "h3")
+	verdict := func(lasting bool) maintain.Verdict {
+		return maintain.Verdict{Servers: []string{"h0"}, Reasons: []maintain.Reason{{Text: "no quorum", Lasting: lasting}}}
+	}
+	if err := v.checkStop(verdict(true)); err != nil {
+		t.Error(err)
+	}
+	if err := v.checkStop(verdict(false)); err == nil || !strings.Contains(err.Error(), "capstan server rm h2") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -1,77 +1,88 @@
-// Package serverpod runs `capstan server` in a pod without an operator's init and join.
-//
-// The founder creates the cluster and stores its admin configuration in a Secret. Other servers
-// join with it, and the CSI controller mounts it. A server that is set up starts without Kubernetes.
 package serverpod
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/kubeapi"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 const (
-	tokenTTL  = 10 * time.Minute
 	pollEvery = 2 * time.Second
 
 	// Kubelet mounts this file into every container, from its own directory.
 	kubeletFile = "/dev/termination-log"
+	// idleFile keeps a server stopped while the Secret cannot be read.
+	idleFile = "idle"
+)
+
+var (
+	errIdle         = errors.New("this server is stopped, since servers.idle names it")
+	errNewAddresses = errors.New("there is no quorum, and other servers have reported new addresses")
 )
 
 // Options describe one server.
 type Options struct {
 	node.Setup
-	Settings conf.Overrides
-	Founder  string // the name of the server that may create the cluster
-	Secret   string
-	Log      zerolog.Logger
+	Settings  conf.Overrides
+	Founder   string // the node that may create the cluster, if the Secret has no list
+	Secret    string
+	Selector  string // the labels of all servers' pods; empty: it replaces none
+	ZoneLabel string
+	StateFile string // for the readiness probe; may be empty
+	Log       zerolog.Logger
 }
 
 type server struct {
 	Options
-	secret *secret
-	mons   []string // as last seen in this server's configuration
+	api   *kubeapi.Client
+	state stateFile
 
-	checked    time.Time // when the Secret's key was last checked
+	known      []string  // the monitors' addresses with which the daemons were started
+	checked    time.Time // when the Secret's key and the zone were last checked
 	checkedKey string    // this server's key at that time
 }
 
 // Serve sets the server up if it is new, and runs it until ctx ends.
 func Serve(ctx context.Context, o Options) error {
-	if err := forgetCaughtUp(o.Dir); err != nil {
-		return err
-	}
-	secret, err := openSecret(o.Secret)
+	api, err := kubeapi.InPod()
 	if err != nil {
 		return err
 	}
-	s := &server{Options: o, secret: secret}
-	for err := s.setUp(ctx); err != nil; err = s.setUp(ctx) {
-		o.Log.Warn().Err(err).Msg("cannot set up this server yet")
+	s := &server{Options: o, api: api, state: stateFile{path: o.StateFile}}
+	if o.Selector != "" {
+		go rollout{api, o.Selector, o.Name, o.Log}.run(ctx)
+	}
+	for waits := errors.New("the server is starting"); ; {
+		if err := s.state.write(podState{Waits: waits.Error()}); err != nil {
+			return err
+		}
+		err := s.prepare(ctx)
+		if err == nil {
+			if err = s.run(ctx); !errors.Is(err, errIdle) && !errors.Is(err, errNewAddresses) {
+				return err
+			}
+		}
+		if err.Error() != waits.Error() {
+			o.Log.Warn().Err(err).Msg("this server does not run yet")
+		}
+		waits = err
 		if !pause(ctx) {
-			return ctx.Err()
+			return nil
 		}
 	}
-	go func() {
-		for running := true; running; running = pause(ctx) {
-			if err := s.publish(ctx); err != nil {
-				o.Log.Warn().Err(err).Msg("cannot update the Secret")
-			}
-			if err := s.checkAdminKey(ctx); err != nil {
-				o.Log.Warn().Err(err).Msg("cannot check the key in the Secret")
-			}
-		}
-	}()
-	return node.Serve(ctx, node.Options{Dir: o.Dir, OSDs: o.OSDs, Settings: o.Settings, SecretFrom: o.SecretFrom, KubeletFile: kubeletFile})
 }
 
 func pause(ctx context.Context) bool {
@@ -83,64 +94,114 @@ func pause(ctx context.Context) bool {
 	}
 }
 
-func (s *server) setUp(ctx context.Context) error {
-	if err := s.Mend(ctx); err != nil {
-		return err
-	}
-	if err := s.Unlock(ctx); err != nil {
-		return err
-	}
-	if s.Complete() {
-		return s.FollowAdvertise(ctx)
-	}
-	shared, err := s.secret.load(ctx)
-	switch {
-	case err != nil:
-		return err
-	case shared != nil: // also for a founder that has lost its directory
-		return s.join(ctx, shared)
-	case s.Name != s.Founder:
-		return fmt.Errorf("the server on %s has not created the cluster", s.Founder)
-	}
-	_, err = node.Init(ctx, s.Setup, tokenTTL)
-	return err
-}
-
-func (s *server) join(ctx context.Context, admin *conf.Config) error {
-	env, err := connect.ToolEnv(admin)
+// run runs the daemons until ctx ends, or until the Secret gives a reason to stop them.
+func (s *server) run(ctx context.Context) error {
+	disks, err := s.presentDisks()
 	if err != nil {
 		return err
 	}
-	token, err := auth.Admin(env.MonCommand).Token(ctx, tokenTTL, false)
-	if err != nil {
-		return fmt.Errorf("join the cluster of Secret %s: %w", s.Secret, err)
+	running, stop := context.WithCancelCause(ctx)
+	watched := make(chan struct{})
+	go func() {
+		defer close(watched)
+		stop(s.watch(running))
+	}()
+	err = node.Serve(running, node.Options{Dir: s.Dir, OSDs: disks, OSDDBs: s.OSDDBs, Settings: s.Settings,
+		SecretFrom: s.SecretFrom, KubeletFile: kubeletFile})
+	cause := context.Cause(running)
+	stop(nil)
+	<-watched
+	if err != nil || ctx.Err() != nil {
+		return err
 	}
-	_, err = node.Join(ctx, s.Setup, token)
-	return err
+	return cause
 }
 
-// publish fills an empty Secret, and keeps its list of monitors current.
-func (s *server) publish(ctx context.Context) error {
+// presentDisks leaves out those that are not mounted, or a new OSD would fill the node's own disk. The
+// server still knows those that it has had.
+func (s *server) presentDisks() (present []string, _ error) {
+	for _, path := range s.OSDs {
+		if _, err := os.Stat(path); err != nil {
+			s.Log.Error().Err(err).Msg("a disk is missing: mount it, and delete this pod")
+		} else {
+			present = append(present, path)
+		}
+	}
+	if len(present) == 0 && len(s.OSDs) > 0 && !s.HasDisks() {
+		return nil, fmt.Errorf("none of the disks %v is there", s.OSDs)
+	}
+	return present, nil
+}
+
+// watch follows the Secret while the daemons run. It returns why they must stop.
+func (s *server) watch(ctx context.Context) error {
+	said, state := "", podState{}
+	for running := true; running; running = pause(ctx) {
+		b, err := readBoard(ctx, s.api, s.Secret)
+		if err == nil {
+			state.Servers = b.servers()
+			err = s.follow(ctx, b)
+		}
+		if errors.Is(err, errIdle) || errors.Is(err, errNewAddresses) {
+			return err
+		}
+		if err = errors.Join(err, s.state.write(state)); err != nil && err.Error() != said && ctx.Err() == nil {
+			said = err.Error()
+			s.Log.Warn().Err(err).Msgf("cannot keep Secret %s up to date", s.Secret)
+		}
+	}
+	return nil
+}
+
+func (s *server) follow(ctx context.Context, b board) error {
+	if err := s.noteIdle(b); err != nil {
+		return err
+	}
 	local, err := conf.Load(s.ConfPath())
-	if err != nil || slices.Equal(local.MonAddrs, s.mons) {
+	if err != nil {
 		return err
 	}
-	shared, err := s.secret.load(ctx)
-	switch {
-	case err != nil:
-	case shared == nil && local.AuthKey != "":
-		local.AuthDaemonKey = ""
-		err = s.secret.store(ctx, local)
-	case shared == nil:
-		err = errors.New("it is empty, and only the founder has the admin key")
-	case shared.Cluster != local.Cluster:
-		err = fmt.Errorf("it belongs to another cluster than %s", s.Dir)
-	case s.mons != nil: // the list that a server starts with may be out of date
-		shared.MonAddrs = local.MonAddrs
-		err = s.secret.store(ctx, shared)
+	if err := s.post(ctx, b, s.describe()); err != nil {
+		return err
 	}
-	if err == nil {
-		s.mons = local.MonAddrs
+	env, err := daemonKeyEnv(local)
+	if err != nil {
+		return err
 	}
-	return err
+	unknown := func(addr string) bool {
+		return !slices.Contains(s.known, addr) && !slices.Contains(local.MonAddrs, addr)
+	}
+	if slices.ContainsFunc(b.monitors(local.Cluster.String(), s.Name), unknown) {
+		if _, err := currentMonitors(ctx, env); err != nil {
+			return errNewAddresses
+		}
+	}
+	return s.keepCurrent(ctx, b, env)
+}
+
+// daemonKeyEnv does not use the founder's admin key, which may have been revoked.
+func daemonKeyEnv(local *conf.Config) (*connect.Env, error) {
+	own := *local
+	own.AuthKey = ""
+	return connect.ToolEnv(&own)
+}
+
+// noteIdle stores whether the server is to stay stopped, and returns errIdle if so.
+func (s *server) noteIdle(b board) error {
+	mark := filepath.Join(s.Dir, idleFile)
+	if !slices.Contains(b.idle, s.Name) {
+		if err := os.Remove(mark); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	if s.markedIdle() {
+		return errIdle
+	}
+	return errors.Join(errIdle, atomicfile.Write(mark, nil, 0o644))
+}
+
+func (s *server) markedIdle() bool {
+	_, err := os.Stat(filepath.Join(s.Dir, idleFile))
+	return err == nil
 }
