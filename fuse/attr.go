@@ -12,7 +12,8 @@ import (
 
 const blockSize = 4096
 
-// fileIOSize is the st_blksize of files. Programs size their buffers by it, and each write is a request.
+// fileIOSize is the st_blksize of empty files. Programs size their buffers by it when they open a file. Each
+// write is a request, but a random reader would fetch that much for each record.
 const fileIOSize = 128 << 10
 
 func (fs *fileSystem) fillAttr(out *fuse.Attr, a *client.Attr) {
@@ -30,7 +31,7 @@ func (fs *fileSystem) fillAttr(out *fuse.Attr, a *client.Attr) {
 	out.Uid, out.Gid = a.UID, a.GID
 	out.Rdev = a.Rdev
 	out.Blksize = blockSize
-	if a.Mode&unix.S_IFMT == unix.S_IFREG {
+	if a.Mode&unix.S_IFMT == unix.S_IFREG && a.Size == 0 {
 		out.Blksize = fileIOSize
 	}
 }

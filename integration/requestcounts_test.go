@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"testing"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -49,5 +51,37 @@ func TestAPageFaultReadsLittle(t *testing.T) {
 	must(t, errors.Join(unix.Munmap(mapped), f.Close()))
 	if read := bytes.Count(resident, []byte{1}) * os.Getpagesize(); errno != 0 || loaded != 1 || read == 0 || read > 256<<10 {
 		t.Errorf("a load gave %d and read %d bytes; mincore: %v", loaded, read, errno)
+	}
+}
+
+func TestASoleClientCausesNoRevokesOfItsFiles(t *testing.T) {
+	const files = 20
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	mnt := c.Mount("-o", "restart") // which takes no delegations
+	name := func(i int) string { return fmt.Sprint(mnt, "/", i) }
+	for i := range files {
+		must(t, writeSynced(name(i), []byte("text")))
+	}
+	revokes := func() int { return mountCounter(t, c, "mds.a", "capstan_mds_cap_revokes_total") }
+	for _, call := range []struct {
+		name string
+		run  func(path string) error
+	}{
+		{"chmod", func(path string) error { return os.Chmod(path, 0o600) }},
+		{"chown", func(path string) error { return os.Chown(path, os.Getuid(), os.Getgid()) }},
+		{"utimes", func(path string) error { return os.Chtimes(path, time.Unix(1, 0), time.Unix(2, 0)) }},
+		{"setxattr", func(path string) error { return unix.Setxattr(path, "user.a", []byte("b"), 0) }},
+		{"link", func(path string) error { return os.Link(path, path+".link") }},
+		{"rename", func(path string) error { return os.Rename(path+".link", path+".new") }},
+		{"unlink", func(path string) error { return os.Remove(path + ".new") }},
+	} {
+		before := revokes()
+		for i := range files {
+			_, err := os.Stat(name(i))
+			must(t, errors.Join(err, call.run(name(i))))
+		}
+		if n := revokes() - before; n > files/4 {
+			t.Errorf("%d calls of %s caused %d revokes", files, call.name, n)
+		}
 	}
 }

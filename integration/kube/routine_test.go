@@ -139,7 +139,7 @@ func (c cluster) removeServer(gone string, rest ...string) {
 	c.awaitReady()
 	c.fails("disruption budget", "kubectl drain --dry-run=server --timeout 2s --pod-selector app.kubernetes.io/component=server "+
 		rest[0])
-	c.await("is removed", inController+"server rm "+gone)
+	c.await("is removed", inServerOf(rest[0])+"server rm "+gone+" </dev/null")
 	c.awaitReady(rest...)
 }
 

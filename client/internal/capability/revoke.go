@@ -174,14 +174,12 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 	gotCaps(in)
 	switch {
 	case !linksChange:
-	case in.Referenced() || in.IsRoot():
-		in.DoubtLinks()
-	case in.Kernel.Lookups() == 0 && !in.Dirty.Unsent() && in.Buffer == nil && in.Dirty.Flushes() == 0:
+	case !in.Referenced() && !in.IsRoot() && in.Kernel.Lookups() == 0 && !in.Dirty.Unsent() && in.Buffer == nil && in.Dirty.Flushes() == 0:
 		m.Cache.Drop(in) // its space must not wait for this client; the release is the answer
 		in.At.SendReleases()
 		return
 	default:
-		m.Cache.LinksChanged(in)
+		m.LinksMayChange(in)
 	}
 	m.Update(in)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
@@ -24,8 +23,8 @@ func (m *Manager) Change(o *op.Op, r *wire.Request) (*request.Call, error) {
 		}
 	}
 	dir := m.Inodes.Lock(o, r.Ino)
-	if dir != nil && (r.Op == wire.OpUnlink || r.Op == wire.OpRmdir || r.Op == wire.OpRename) {
-		m.releaseLink(o, dir, r)
+	if dir != nil {
+		m.release(o, dir, r)
 	}
 	cl := m.Requests.Send(o, r)
 	if r.Op == wire.OpRename {
@@ -167,30 +166,4 @@ func (m *Manager) leave(o *op.Op, r *wire.Request) (err error) {
 		})
 	}
 	return err
-}
-
-// releaseLink gives up Ls of what is unlinked or renamed within the request, which saves a revoke.
-func (m *Manager) releaseLink(o *op.Op, dir *inode.Inode, r *wire.Request) {
-	ino, _ := dir.Believes(r.Name)
-	in := m.Inodes.Lock(o, ino)
-	free := func() bool {
-		to, _ := m.Requests.Route(r, dir)
-		c := &in.Cap
-		return c.ID() != 0 && !c.Revoking() && !in.Dirty.Unsent() && c.Implemented().Has(caps.LinkShared) && in.At == to && to.IsOpen()
-	}
-	if still, _ := dir.Believes(r.Name); in == nil || still != ino || !free() {
-		return
-	}
-	m.Caps.Distrust(in, caps.LinkShared)
-	in.Cap.Withhold(caps.LinkShared)
-	// The kernel lowers the link count of a last name itself. Otherwise other hosts may change the
-	// count from now on, so the kernel must forget it first.
-	if in.KernelTrustsAttrs() && (r.Op == wire.OpRename || in.Attr.Nlink > 1) {
-		m.Kernel.VoidAttrs(o, in)
-		if !free() || in.KernelTrustsAttrs() || in.Cap.Issued().Has(caps.LinkShared) {
-			return // something came between, and the rank will ask
-		}
-	}
-	in.Cap.Drop(caps.LinkShared)
-	r.Release = append(r.Release, *m.Caps.NewUpdate(in))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/delegationstate"
+	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -164,6 +165,7 @@ func (m *Manager) Filter(dir *inode.Inode, c *wire.Cap) (stale bool) {
 func (m *Manager) wants(dir *inode.Inode) bool {
 	now, last := m.Env.Now(), m.usedAt.Load()
 	eager := dir.HasFs() && last != 0 && now-last < idleAfter
+	eager = eager || len(dir.Listing()) > dentry.PageRows // the change could cost a listing of several requests
 	if !dir.Dir.Delegation.Wants(now, eager) {
 		return false
 	}

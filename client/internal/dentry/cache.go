@@ -82,7 +82,7 @@ func (e *entry) evict() {
 	d := e.dir
 	e.unlist()
 	if e.ino != 0 {
-		d.complete, d.listing = false, nil
+		d.endComplete()
 	}
 	delete(d.names, e.name)
 	d.shrink()
@@ -122,5 +122,5 @@ func (d *Dir) Clear() {
 	for name := range d.names {
 		d.forget(name)
 	}
-	d.complete, d.listing = false, nil
+	d.endComplete()
 }

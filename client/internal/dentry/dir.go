@@ -25,6 +25,7 @@ type Dir struct {
 	covered  int             // len(names) after the last DropUncovered
 	complete bool            // under Fs, names has every name that exists
 	listing  []wire.DirEntry // the same with cookies, in their order; nil if not known
+	edits    edits           // of a listing that the client's own changes have outdated
 }
 
 // Init makes d the empty cache of a directory. It has no Age in common with an earlier one.
@@ -96,7 +97,7 @@ func (d *Dir) LearnAll(all []wire.DirEntry) {
 		return
 	}
 	listing := make([]wire.DirEntry, len(all))
-	d.complete, d.listing = true, listing
+	d.complete, d.listing, d.edits = true, listing, edits{}
 	for i := range all {
 		r := &all[i]
 		listing[i] = wire.DirEntry{Name: r.Name, Ino: r.Ino, Mode: r.Mode, Cookie: r.Cookie}
@@ -104,20 +105,22 @@ func (d *Dir) LearnAll(all []wire.DirEntry) {
 	}
 }
 
-// Changed notes a change of this client, after which the cookies are not known.
-func (d *Dir) Changed() { d.changes, d.listing = d.changes+1, nil }
-
 // Doubt forgets a name that may exist.
 func (d *Dir) Doubt(name string) {
 	d.forget(name)
-	d.complete = false
+	d.complete, d.edits = false, edits{}
 }
 
 // GainFs begins a period with Fs.
 func (d *Dir) GainFs() { d.gen++ }
 
 // LoseFs ends one.
-func (d *Dir) LoseFs() { d.gen, d.listing, d.complete = d.gen+1, nil, false }
+func (d *Dir) LoseFs() {
+	d.gen++
+	d.endComplete()
+}
+
+func (d *Dir) endComplete() { d.complete, d.listing, d.edits = false, nil, edits{} }
 
 // LeaseFromFs turns the cover of Fs for a name into a lease. It reports false if there is no such cover.
 func (d *Dir) LeaseFromFs(name string, until int64) bool {

@@ -69,7 +69,7 @@ func TestDormantCapsEnd(t *testing.T) {
 	for name, end := range map[string]func(scene){
 		"revoke":         func(s scene) { s.Grant(s.dir, ct.Shared) },
 		"gap in Fc":      func(s scene) { s.Grant(s.dir, ct.Shared); s.Pass(5 * time.Second); s.delegate() },
-		"own change":     func(s scene) { s.With(s.dir, func(*op.Op) { s.dir.Dir.Names.Changed() }) },
+		"own change":     func(s scene) { s.With(s.dir, func(*op.Op) { s.dir.Dir.Names.Changed("f") }) },
 		"recall of caps": func(s scene) { s.Alone(func(*op.Op) { s.caps.Trim(s.dir.At, 0) }) },
 	} {
 		run(t, func(s scene) {

@@ -38,9 +38,15 @@ func (f *Files) settle(o *op.Op, h *inode.Handle) (size uint64, err error) {
 	return in.Attr.Size, err
 }
 
+// lacksHoles reports whether the attributes show that there is only data up to end. Stores to a mapping
+// may not have reached them yet.
+func lacksHoles(in *inode.Inode, end uint64) bool {
+	return !in.Attr.Sparse && in.Knows(wire.MaskFile) && in.Mapping == nil && end <= in.Attr.Size
+}
+
 // dataIn lists the parts of r that hold data, in order.
 func (f *Files) dataIn(o *op.Op, in *inode.Inode, r extent.Range) (data []extent.Range, err error) {
-	if in.Inline.Active() {
+	if in.Inline.Active() || lacksHoles(in, r.End) {
 		return []extent.Range{r}, nil
 	}
 	spans, batch, err := f.callSpans(o, in, wire.ObjExtents, r)
@@ -74,7 +80,7 @@ func (f *Files) Seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (found ui
 func (f *Files) seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (uint64, error) {
 	in := h.Inode
 	size, err := f.settle(o, h)
-	switch dense := !in.IsFile() || in.Inline.Active(); {
+	switch dense := !in.IsFile() || in.Inline.Active() || lacksHoles(in, size); {
 	case err != nil || off >= size:
 		return 0, cmp.Or(err, error(syscall.ENXIO))
 	case dense && hole:
@@ -197,7 +203,8 @@ func (f *Files) Copy(o *op.Op, from *inode.Handle, fromOff uint64, to *inode.Han
 	if err != nil || fromOff >= size {
 		return 0, err
 	}
-	o.Uncached, o.Loan = true, nil // the data counts against dirty_max
+	// The data counts against dirty_max. A small file may have been prefetched, so it goes through the cache.
+	o.Uncached, o.Loan = size > copyWrite, nil
 	for end := fromOff + min(n, size-fromOff, maxCopyRange); err == nil && cp.at < end && cp.moved < maxCopy; {
 		err = cp.step(end, size)
 	}

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -101,16 +102,8 @@ func (f *Files) truncateAtRank(o *op.Op, in *inode.Inode, r *wire.Request) (*req
 	in.Changes.BeginTruncate()
 	defer in.Changes.EndTruncate()
 	in.Changed.Wake()
-	if c := &in.Cap; c.Implemented()&ioBits != 0 && !c.Revoking() && in.At.IsOpen() {
-		c.Withhold(ioBits)
-		if err := f.Data.Drain(o, in, true); err != nil {
-			c.Reissue()
-			return nil, err
-		}
-		if !c.Revoking() && c.ID() != 0 {
-			f.Caps.GiveUp(in, ioBits)
-			r.Release = append(r.Release, *f.Caps.NewUpdate(in))
-		}
+	if err := f.releaseForTruncate(o, in, r); err != nil {
+		return nil, err
 	}
 	f.Caps.FlushDirty(in)
 	if r.Attr.Size > in.Attr.Size {
@@ -126,6 +119,28 @@ func (f *Files) truncateAtRank(o *op.Op, in *inode.Inode, r *wire.Request) (*req
 		in.Kernel.Resized(in.Attr.Size)
 	}
 	return cl, err
+}
+
+func (f *Files) releaseForTruncate(o *op.Op, in *inode.Inode, r *wire.Request) error {
+	c, attrs := &in.Cap, capability.Conflict{In: in, Bits: capability.AttrBits(r) &^ ioBits}
+	stopsIO := c.Implemented()&ioBits != 0 && !c.Revoking() && in.At.IsOpen()
+	if stopsIO {
+		c.Withhold(ioBits)
+		if err := f.Data.Drain(o, in, true); err != nil {
+			c.Reissue()
+			return err
+		}
+	}
+	if !stopsIO || !c.Revoking() {
+		f.Caps.Withdraw(o, attrs, in.At)
+	}
+	if stopsIO = stopsIO && !c.Revoking() && c.ID() != 0 && in.Buffer == nil; stopsIO {
+		f.Caps.GiveUp(in, ioBits)
+	}
+	if f.Caps.Cede(attrs, in.At) || stopsIO {
+		r.Release = append(r.Release, *f.Caps.NewUpdate(in))
+	}
+	return nil
 }
 
 // sendTruncate waits for the reply, or returns no call and no error to answer the kernel early.

@@ -1,11 +1,13 @@
 package inode
 
 import (
+	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
 	"github.com/capstan-fs/capstan/wire"
@@ -85,6 +87,20 @@ func (in *Inode) Listing() []wire.DirEntry {
 		return nil
 	}
 	return in.Dir.Names.Listing()
+}
+
+// Relist brings the cached listing up to date with this client's own changes, if it can.
+func (in *Inode) Relist(o *op.Op) {
+	if in.Dir == nil || !in.Holds(caps.FileShared) {
+		return
+	}
+	types := map[wire.Ino]uint32{}
+	for _, ino := range in.Dir.Names.Edited() {
+		in.table.Visit(o, ino, func(child *Inode) { types[ino] = child.Attr.Mode & syscall.S_IFMT })
+	}
+	if in.Holds(caps.FileShared) { // a visit may have unlocked
+		in.Dir.Names.Relist(types)
+	}
 }
 
 // Age identifies what is known of a directory's names.

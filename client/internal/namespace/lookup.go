@@ -154,6 +154,9 @@ func (n *Namespace) ByNumber(o *op.Op, ino wire.Ino, name string) (inode.Entry, 
 // Rows returns some rows after a cookie, which is 0 at the start. end: nothing follows them.
 func (n *Namespace) Rows(o *op.Op, h *inode.Handle, cookie uint64) (rows []wire.DirEntry, end bool, err error) {
 	dir := h.Inode
+	if cookie == 0 {
+		dir.Relist(o)
+	}
 	if err := n.Walk.AwaitListing(o, dir); err != nil {
 		return nil, false, err
 	}

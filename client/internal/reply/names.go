@@ -110,7 +110,7 @@ func (a *Applier) learn(cl *request.Call, dir *inode.Inode, name string, ino wir
 
 // changed notes this client's own change of a name, which has moved the directory's size and times.
 func (a *Applier) changed(cl *request.Call, dir *inode.Inode, name string, ino wire.Ino, lease *wire.Lease) {
-	dir.AsDir().Names.Changed()
+	dir.AsDir().Names.Changed(name)
 	a.learn(cl, dir, name, ino, lease)
 	dir.MarkStale(wire.MaskFile)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 )
 
 // Metadata is the part that all objects have.
@@ -39,6 +40,20 @@ type Pod struct {
 	Spec     struct {
 		NodeName string `json:"nodeName"`
 	} `json:"spec"`
+	Status struct {
+		Conditions []Condition `json:"conditions"`
+	} `json:"status"`
+}
+
+// Condition is a part of a pod's status.
+type Condition struct {
+	Type   string `json:"type"`
+	Status string `json:"status"`
+}
+
+// Healthy reports whether a disruption budget counts the pod.
+func (p Pod) Healthy() bool {
+	return p.Metadata.DeletionTimestamp == "" && slices.Contains(p.Status.Conditions, Condition{"Ready", "True"})
 }
 
 // Pods lists those with the given labels. If node is not empty, it lists only the pods there.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/kubeapi"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/maintain"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -61,7 +62,24 @@ func Ready(ctx context.Context, env *connect.Env, statePath string) error {
 			return err
 		}
 	}
+	if len(evictable) == 1 && evictable[0] != name && state.Pods != "" {
+		return checkUncounted(ctx, state.Pods, evictable[0])
+	}
 	return nil
+}
+
+// checkUncounted fails while the budget counts a server that is at fault. A dead node runs no probe, so its
+// pod stays ready for up to a minute.
+func checkUncounted(ctx context.Context, selector, server string) error {
+	api, err := kubeapi.InPod()
+	if err != nil {
+		return err
+	}
+	pods, err := api.Pods(ctx, selector, server)
+	if slices.ContainsFunc(pods, kubeapi.Pod.Healthy) {
+		return fmt.Errorf("no server is ready until Kubernetes has noticed that %s is not", server)
+	}
+	return err
 }
 
 // view is the cluster as a probe sees it.

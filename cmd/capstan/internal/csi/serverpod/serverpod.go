@@ -135,7 +135,7 @@ func (s *server) presentDisks() (present []string, _ error) {
 
 // watch follows the Secret while the daemons run. It returns why they must stop.
 func (s *server) watch(ctx context.Context) error {
-	said, state := "", podState{}
+	said, state := "", podState{Pods: s.Selector}
 	for running := true; running; running = pause(ctx) {
 		b, err := readBoard(ctx, s.api, s.Secret)
 		if err == nil {

@@ -12,6 +12,7 @@ import (
 type podState struct {
 	Waits   string   `json:"waits,omitempty"`   // why the daemons do not run
 	Servers []string `json:"servers,omitempty"` // those that have a pod; empty: all
+	Pods    string   `json:"pods,omitempty"`    // selects those pods
 }
 
 type stateFile struct {
