@@ -31,11 +31,11 @@ func (r *Rank) exec(l *link, q *wire.Request, n *node, rep *wire.Reply) syscall.
 		for k := range n.children {
 			names = append(names, k)
 		}
-		sort.Slice(names, func(i, j int) bool { return cookie(names[i]) < cookie(names[j]) })
+		sort.Slice(names, func(i, j int) bool { return wire.NameCookie(names[i]) < wire.NameCookie(names[j]) })
 		rep.End = true
 		for _, k := range names {
 			c := n.children[k]
-			ck := cookie(k)
+			ck := wire.NameCookie(k)
 			if ck <= q.Cookie {
 				continue
 			}

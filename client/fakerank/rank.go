@@ -2,7 +2,6 @@ package fakerank
 
 import (
 	"context"
-	"hash/fnv"
 	"slices"
 	"sync"
 	"syscall"
@@ -575,12 +574,6 @@ func (r *Rank) update(l *link, u *wire.CapUpdate) {
 func touch(n *node) {
 	now := wire.TimeOf(time.Now())
 	n.st.Attr.Mtime, n.st.Attr.Ctime = now, now
-}
-
-func cookie(name string) uint64 {
-	h := fnv.New64a()
-	h.Write([]byte(name))
-	return h.Sum64()>>1 | 4
 }
 
 func (r *Rank) request(l *link, q *wire.Request) {

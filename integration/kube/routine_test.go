@@ -235,21 +235,21 @@ func restoreMonitors(c cluster) {
 	}
 	c.sh(inServerOf("node2") + "kube put /tmp/backup <monitors.backup")
 	c.sh(inServerOf("node2") + "mon restore /tmp/backup --data /var/lib/capstan/mon.node2 --maps " + strings.Join(maps, ",") + " </dev/null")
-	c.sh(helmUpgrade + "--set servers.idle=null")
+	c.sh(helmUpgrade + "--set-json 'servers.idle=[]'")
 	c.awaitReady("node2", "node3", "node4")
 	c.await("precious", inPod("keeper", "echo more | dd conv=fsync of=/data/more; cat /data/note"))
 }
 
 func repairInPod(c cluster) {
-	c.await("clean", inController+"fsck")
+	c.await("clean", inController+"fsck --memory 256MiB")
 	c.sh(helmUpgrade + "--set 'servers.idle={node3}'")
 	c.await("servers.idle", "kubectl -n capstan logs --tail 1 capstan-server-node3-0")
-	c.sh(inServerOf("node3") + "osd fsck --data $(cd node3/lib/capstan; ls -d osd.*) </dev/null")
-	c.sh(helmUpgrade + "--set servers.idle=null")
+	c.sh(inServerOf("node3") + "osd fsck /var/lib/capstan/$(cd node3/lib/capstan; ls -d osd.*) </dev/null")
+	c.sh(helmUpgrade + "--set-json 'servers.idle=[]'")
 	c.awaitReady("node2", "node3", "node4")
 
 	c.sh(inController + "server stop-mds --all")
-	c.sh(inServerOf("node2") + "fsck --repair </dev/null")
+	c.sh(inServerOf("node2") + "fsck --repair --memory 256MiB </dev/null")
 	c.sh(inController + "server start-mds --all")
 	c.await("precious", inPod("keeper", "cat /data/note"))
 }

@@ -46,15 +46,16 @@ func (d *Dir) Edited() (inos []wire.Ino) {
 func (d *Dir) Relist(types map[wire.Ino]uint32) {
 	e := d.edits
 	d.edits = edits{}
-	if e.base == nil || !d.complete {
+	displaced := func(row wire.DirEntry) bool { return row.Cookie != wire.NameCookie(row.Name) }
+	if e.base == nil || !d.complete || slices.ContainsFunc(e.base, displaced) {
 		return
 	}
 	rows := slices.Clone(e.base)
 	for _, name := range e.names {
 		row := wire.DirEntry{Name: name, Cookie: wire.NameCookie(name)}
 		at, found := slices.BinarySearchFunc(rows, row, func(a, b wire.DirEntry) int { return cmp.Compare(a.Cookie, b.Cookie) })
-		if collides(rows, at, row) {
-			return
+		if found && rows[at].Name != name {
+			return // the rank has given it another cookie
 		}
 		if found {
 			rows = slices.Delete(rows, at, at+1)
@@ -68,15 +69,4 @@ func (d *Dir) Relist(types map[wire.Ino]uint32) {
 		rows = slices.Insert(rows, at, row)
 	}
 	d.listing = rows
-}
-
-// collides reports whether the rank may have given a name another cookie, because some other name has its own.
-func collides(rows []wire.DirEntry, at int, row wire.DirEntry) bool {
-	const near = 1 << 10
-	for _, other := range rows[at:min(at+2, len(rows))] {
-		if other.Cookie-row.Cookie < near && (other.Name != row.Name || other.Cookie != row.Cookie) {
-			return true
-		}
-	}
-	return false
 }

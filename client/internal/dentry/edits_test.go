@@ -69,15 +69,18 @@ func TestADoubtfulListingIsAskedFor(t *testing.T) {
 			d.LoseFs()
 			d.GainFs()
 		},
-		"a name is in doubt":    func(d *Dir) { d.Doubt("other") },
-		"a cookie may be taken": func(d *Dir) { change(d, "taken", 3) },
+		"a name is in doubt": func(d *Dir) { d.Doubt("other") },
+		"a name has another's cookie": func(d *Dir) {
+			d.LearnAll([]wire.DirEntry{{Name: "other", Ino: 1, Cookie: wire.NameCookie("taken")}})
+			change(d, "other", 0)
+		},
 		"there are too many": func(d *Dir) {
 			for i := range maxEdits {
 				change(d, fmt.Sprint(i), 3)
 			}
 		},
 	} {
-		d := listed([]wire.DirEntry{{Name: "other", Ino: 1, Cookie: wire.NameCookie("taken")}})
+		d := listed(rowsOf(map[string]wire.Ino{"other": 1}))
 		change(d, "new", 2)
 		event(d)
 		if rows := relist(d); rows != nil {

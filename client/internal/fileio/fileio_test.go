@@ -117,7 +117,7 @@ func TestTruncationStoresTheBufferAndCarriesItsCaps(t *testing.T) {
 		w.Go(h.Inode, func(o *op.Op) error { return w.Files.Empty(o, h.Inode, false) }).Waits()
 		u := w.Asked(wire.OpSetattr).Release[0]
 		ct.Equal(w, "stored, flushed, retained", []any{w.Objects.Of(7, 0), u.Attr.Size, u.Retained},
-			[]any{"data", uint64(4), ct.Shared | caps.FileCache})
+			[]any{"data", uint64(4), ct.Shared&^caps.FileShared | caps.FileCache})
 	})
 }
 

@@ -70,12 +70,13 @@ func Serve(ctx context.Context, o Options) error {
 			return err
 		}
 		err := s.prepare(ctx)
-		if err == nil {
+		ran := err == nil
+		if ran {
 			if err = s.run(ctx); !errors.Is(err, errIdle) && !errors.Is(err, errNewAddresses) {
 				return err
 			}
 		}
-		if err.Error() != waits.Error() {
+		if ran || err.Error() != waits.Error() {
 			o.Log.Warn().Err(err).Msg("this server does not run yet")
 		}
 		waits = err
