@@ -43,7 +43,12 @@ func TestAReadAcrossAnEvictionShowsTheDataOrFails(t *testing.T) {
 		for _, deleted := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/deleted=%v", name, deleted), func(t *testing.T) {
 				duringOutage(t, func(o outage) {
-					o.must(errors.Join(o.peer.writeFile("f", content), o.peer.sync()))
+					o.must(o.peer.writeFile("f", content))
+					if name == "seek" { // it asks the OSDs only about a sparse file
+						f := o.mustOpen(o.peer, "f")
+						o.must(errors.Join(f.write(content, 1<<20), f.close()))
+					}
+					o.must(o.peer.sync())
 					f, err := o.away.open("f", os.O_RDONLY)
 					o.must(err)
 					target := o.mustOpen(o.away, "target")
