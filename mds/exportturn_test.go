@@ -107,17 +107,17 @@ func TestAFileLeavesWhatIsHandedOver(t *testing.T) {
 	w.sound("in the end")
 }
 
-// Two want to remove a directory that another rank has. Its word that there is something in it is on its way to the
+// Two want to remove a directory of which another rank has parts. Its word that there is something in it is on its way to the
 // first one when that goes, and the second one asks: that word is not for him.
 func TestAnOldWordAboutADirectoryIsNotForLaterOnes(t *testing.T) {
-	w := newPactWorld(t, 1, 2)
+	w := newPartWorld(t, 1, 2)
 	w.file("d1/f")
 	w.rk.rest()
 	held := true
 	w.rk.crash = func(int) bool { return held && strings.HasSuffix(w.rk.log[len(w.rk.log)-1], "wire.Kept at mds.0") }
 	ask := func() (c *client, tid wire.Tid) {
 		c = w.u.c[0]
-		tid = c.ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d1"})
+		tid = c.ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
 		for range 300 {
 			w.rk.progress()
 		}

@@ -185,8 +185,8 @@ func TestAFlatDirectoryMayStopAnywhere(t *testing.T) {
 	}
 }
 
-// A directory is asked back by the rank that has its name, in order to be removed, and gives parts to that rank before it
-// can go: they come home once more.
+// The rank that has a directory's name wants to remove it, and the directory's own rank gives parts to that rank at the
+// same time: they come home once more.
 func TestADirectoryIsRemovedThatIsBeingShared(t *testing.T) {
 	rk := newRanks(t, 1, 2)
 	u, v := rk.user(), rk.user()
@@ -196,9 +196,14 @@ func TestADirectoryIsRemovedThatIsBeingShared(t *testing.T) {
 	v.at[d] = 1
 	v.must(&wire.Request{Op: wire.OpGetattr, Ino: d, Mask: wire.MaskAll})
 	v.c[1].passive = true // so that it takes a while
-	c, r := u.c[0], rk.w[1].r
+	c := u.c[0]
 	tid := c.ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
-	rk.w[1].until("a hand-over that waits", func() bool { return r.subtrees.Export(d) != nil })
+	for range 300 {
+		rk.progress()
+	}
+	if c.replies[tid] != nil {
+		t.Fatal("the removal does not wait")
+	}
 	rk.spread(d, 0)
 	if rk.away(d) == 0 {
 		t.Fatal("no part of it has gone")
