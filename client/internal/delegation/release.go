@@ -24,9 +24,10 @@ func (m *Manager) conflicts(o *op.Op, first *inode.Inode, r *wire.Request) (targ
 	case wire.OpLink:
 		target = capability.Conflict{In: m.Inodes.Lock(o, r.Other), Bits: caps.LinkShared}
 	case wire.OpUnlink, wire.OpRmdir:
-		target = named(first, r.Name)
-		ino, _ := first.Believes(r.Name)
-		target.LastLink = target.In != nil && target.In.Ino == ino && target.In.Attr.Nlink <= 1
+		in := named(first, r.Name).In
+		ino, _ := first.Believes(r.Name) // again, since locking may have left a gap
+		last := in != nil && in.Ino == ino && in.Attr.Nlink <= 1
+		target = capability.Conflict{In: in, Bits: caps.LinkShared, LastLink: last}
 	case wire.OpRename:
 		target, replaced = named(first, r.Name), named(m.Inodes.Lock(o, r.NewDir), r.NewName)
 	}
