@@ -30,4 +30,6 @@ const (
 	ClientLockTerm
 	// ClientLoanZones replaces ClientLoans. The client also obeys LoanOffer.Zoned.
 	ClientLoanZones
+	// ClientSquashedAsync makes no asynchronous request that Request.SafeForSquashed rejects.
+	ClientSquashedAsync
 )

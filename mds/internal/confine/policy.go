@@ -35,8 +35,27 @@ func For(id *wire.Identity) *Policy {
 // HasPath reports whether the key is limited to a directory. p may be nil.
 func (p *Policy) HasPath() bool { return p != nil && len(p.Scope) > 0 }
 
-// RefusesChanges reports whether a change within the scope may be refused. p may be nil.
-func (p *Policy) RefusesChanges() bool { return p != nil && (p.readOnly || p.rootSquash) }
+// BarsDelegations reports whether a client with these features may get none at all. p may be nil.
+func (p *Policy) BarsDelegations(features wire.ClientFeatures) bool {
+	return p != nil && (p.readOnly || p.rootSquash && features&wire.ClientSquashedAsync == 0)
+}
+
+// MayDelegate reports whether the key may get the delegation of a directory in its scope. p may be nil.
+func (p *Policy) MayDelegate(dir wire.Ownership) bool {
+	return p == nil || !p.rootSquash || dir.NotRoot()
+}
+
+// CheckAsync judges an asynchronous request by one of the inodes that it changes. Its scope was checked
+// for the delegation. p may be nil.
+func (p *Policy) CheckAsync(m *wire.Request, in wire.Ownership) errno.Code {
+	if p == nil || !p.rootSquash {
+		return errno.OK
+	}
+	if needsPrivilege(m) || !m.SafeForSquashed(in) || !(wire.Ownership{UID: m.UID, GID: m.GID}).NotRoot() {
+		return errno.EPERM
+	}
+	return errno.OK
+}
 
 func opens(m *wire.Request) bool {
 	return m.Op == wire.OpOpen || m.Op == wire.OpCreate || m.Op == wire.OpTmpfile

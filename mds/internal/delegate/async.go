@@ -40,7 +40,7 @@ type async Service
 // Start runs an asynchronous request. If it has to wait, so do the session's later messages.
 func (s *Service) Start(q *request.Request) {
 	ref, client := q.Ref(), q.Session
-	q.Handler, q.Authorised = (*async)(s), true // its key was checked for the delegation
+	q.Handler, q.Authorised = (*async)(s), true // its scope was checked for the delegation
 	if q.Op == wire.OpLookup {
 		q.Handler = (*wake)(s)
 	}
@@ -130,6 +130,14 @@ func (s *async) Plan(q *request.Request) errno.Code {
 	for _, in := range [...]*cache.Inode{q.In, q.In2} {
 		if in != nil && (!s.Requests.Caps.Embedded(in) || in.IsDir() && q.Op == wire.OpRename) {
 			return s.report(q, errno.EINVAL)
+		}
+	}
+	for _, in := range [...]*cache.Inode{dir, s.otherDir(q, dir), q.In, q.In2} {
+		if in == nil {
+			continue
+		}
+		if e := q.Session.Policy.CheckAsync(q.Request, ownership(in)); e != errno.OK {
+			return s.report(q, e)
 		}
 	}
 	q.Locks.Begin()

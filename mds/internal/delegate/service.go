@@ -33,11 +33,14 @@ type Service struct {
 
 // Plan implements request.Op. It takes no locks: a delegation is granted at once or refused.
 func (s *Service) Plan(q *request.Request) (e errno.Code) {
-	if s.Off || q.Session.Policy.RefusesChanges() {
+	if s.Off || q.Session.Policy.BarsDelegations(q.Session.Features) {
 		return errno.ENOSYS
 	}
 	if q.In, e = q.Dir(q.Ino); e != errno.OK {
 		return e
+	}
+	if !q.Session.Policy.MayDelegate(ownership(q.In)) {
+		return errno.EBUSY
 	}
 	if e := s.BeforeFilling(q, q.In); e != errno.OK {
 		return e
@@ -103,6 +106,10 @@ func (s *Service) alone(q *request.Request, dir *cache.Inode) bool {
 		}
 	}
 	return !s.Requests.Prepared(dir) && !s.Shared(dir.Dir(), q.Session.ID())
+}
+
+func ownership(in *cache.Inode) wire.Ownership {
+	return wire.Ownership{UID: in.Rec.UID, GID: in.Rec.GID}
 }
 
 func hasFs(client *sessions.Session, dir *cache.Inode) bool {
