@@ -57,7 +57,7 @@ func TestAPageFaultReadsLittle(t *testing.T) {
 func TestASoleClientCausesNoRevokesOfItsFiles(t *testing.T) {
 	const files = 20
 	c := harness.Up(t, harness.Args("--osds", "1"))
-	mnt := c.Mount("-o", "restart") // which takes no delegations
+	mnt := c.Mount("-o", "dirsync") // which takes no delegations
 	name := func(i int) string { return fmt.Sprint(mnt, "/", i) }
 	for i := range files {
 		must(t, writeSynced(name(i), []byte("text")))
@@ -71,6 +71,15 @@ func TestASoleClientCausesNoRevokesOfItsFiles(t *testing.T) {
 		{"chown", func(path string) error { return os.Chown(path, os.Getuid(), os.Getgid()) }},
 		{"utimes", func(path string) error { return os.Chtimes(path, time.Unix(1, 0), time.Unix(2, 0)) }},
 		{"setxattr", func(path string) error { return unix.Setxattr(path, "user.a", []byte("b"), 0) }},
+		{"truncate", func(path string) error {
+			f, err := os.OpenFile(path, os.O_RDWR, 0)
+			must(t, err)
+			for range 2 {
+				_, err = f.WriteAt(make([]byte, 9000), 0)
+				must(t, errors.Join(err, f.Truncate(0)))
+			}
+			return f.Close()
+		}},
 		{"link", func(path string) error { return os.Link(path, path+".link") }},
 		{"rename", func(path string) error { return os.Rename(path+".link", path+".new") }},
 		{"unlink", func(path string) error { return os.Remove(path + ".new") }},

@@ -222,13 +222,17 @@ func (c *Caps) desired(in *cache.Inode, rec *caps.Record) caps.Bits {
 	return b
 }
 
-// withheld returns the caps that nobody gains while a transaction is prepared on in. The locks allow
-// them to its client, which may have its reply before this rank learns of the commit.
-func (c *Caps) withheld(in *cache.Inode) caps.Bits {
-	if !c.Host.Prepared(in) {
-		return 0
+// withheld returns the caps that are allowed, but that the client of rec does not gain now.
+func (c *Caps) withheld(in *cache.Inode, rec *caps.Record) caps.Bits {
+	switch {
+	case c.Host.Prepared(in):
+		// The locks allow them to the transaction's client, which may have its reply before this rank
+		// learns of the commit.
+		return caps.FileShared | caps.FileExcl | caps.LinkShared | caps.LinkExcl
+	case rec.Wanted.Has(caps.FileWr) && in.Lock[cache.LockFile].Held(locker.X):
+		return caps.FileShared // the way from an xlock to Fw would begin by revoking it
 	}
-	return caps.FileShared | caps.FileExcl | caps.LinkShared | caps.LinkExcl
+	return 0
 }
 
 // Reissue revokes the caps on in that are not allowed, and grants those that are allowed and wanted.
@@ -277,7 +281,7 @@ func (c *Caps) reissue(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
 	if rec == c.replying || in.Frozen || isOpening(in, rec.Client) {
 		may &= before // a reply will carry the rest
 	}
-	c.tell(s, in, rec, may&^(c.withheld(in)&^before))
+	c.tell(s, in, rec, may&^(c.withheld(in, rec)&^before))
 }
 
 // tell sends the grant or revoke that leads to may.

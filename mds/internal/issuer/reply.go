@@ -62,7 +62,7 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 	if in.Published && s.Borrows { // or this cap would replace a larger one
 		extra |= lentCaps(in)
 	}
-	gain := (c.desired(in, rec) | extra) & c.allowed(in, rec) &^ rec.Pending &^ c.withheld(in)
+	gain := (c.desired(in, rec) | extra) & c.allowed(in, rec) &^ rec.Pending &^ c.withheld(in, rec)
 	if gain.Has(caps.FileWr) && !c.ensureRange(s, in, rec) {
 		gain &^= rangeCaps
 	}
