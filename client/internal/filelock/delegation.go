@@ -21,6 +21,8 @@ type delegation struct {
 	until int64
 	// sharedOnly: other clients may hold shared locks, so only the rank can grant an exclusive one.
 	sharedOnly bool
+	// queriesOnly: no other client holds a lock, and the rank grants all. It may end this without an answer.
+	queriesOnly bool
 }
 
 // accept takes the delegation that came with a grant. in may be nil.
@@ -57,6 +59,7 @@ func (l *Locks) decidesLocally(in *inode.Inode, lk wire.FileLock) (d delegation,
 // setLocally reports whether it has taken or dropped the lock.
 func (l *Locks) setLocally(in *inode.Inode, lk wire.FileLock) bool {
 	d, local := l.decidesLocally(in, lk)
+	local = local && !d.queriesOnly
 	if local {
 		lk.Ticket = d.ticket
 		in.Locks.Grant(in.LockMirror(), lk)
@@ -86,7 +89,7 @@ func (l *Locks) sendReturn(d delegation, ino wire.Ino, in *inode.Inode) {
 	}
 	l.noteParkedUnlocks(ino)
 	m := &wire.LocksReturn{Ino: ino, Ticket: d.ticket}
-	if in != nil {
+	if in != nil && !d.queriesOnly {
 		m.Locks = slices.Collect(in.Locks.All())
 	}
 	d.from.Send(m)

@@ -144,11 +144,23 @@ func (l *Locks) Get(o *op.Op, in *inode.Inode, lk wire.FileLock) (wire.FileLock,
 		return wire.FileLock{Type: wire.LockUnlock}, nil
 	}
 	l.Return(in.Ino, in)
-	m, err := l.Requests.Ask(o, &wire.Request{Op: wire.OpGetlk, Ino: in.Ino, Lock: lk})
-	if err != nil {
+	cl := l.Requests.For(o, &wire.Request{Op: wire.OpGetlk, Ino: in.Ino, Lock: lk})
+	asked := l.Env.Now()
+	cl.OnReply = func(in *inode.Inode) {
+		if cl.Reply.LocksDelegated {
+			l.accept(cl.Req.Ino, in, delegation{from: cl.Session, ticket: cl.Reply.Lock.Ticket,
+				until: asked + wire.LockTermNs, queriesOnly: true})
+		}
+	}
+	l.Requests.Start(cl, in)
+	defer cl.Release()
+	if err := l.Requests.Finish(o, cl); err != nil {
 		return wire.FileLock{}, err
 	}
-	return m.Lock, nil
+	if cl.Reply.Lock.Type == wire.LockUnlock {
+		return wire.FileLock{Type: wire.LockUnlock}, nil
+	}
+	return cl.Reply.Lock, nil
 }
 
 // Unlock sends an unlock for which no request of the kernel waits. in may be nil.

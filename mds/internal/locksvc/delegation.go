@@ -35,6 +35,9 @@ type delegation struct {
 	wanted   bool  // by another client
 	answerBy int64 // non-blocking requests wait until then; 0: there has been none
 	returned waits.List
+
+	queriesUntil   int64 // if not 0, it is for queries only, and over then; see queries.go
+	hasPlaceholder bool
 }
 
 // asLock returns the lock that d stands for, in one of the two name spaces.
@@ -53,8 +56,7 @@ type delegations struct {
 
 // delegate follows a grant, and may add the file's delegation to its reply.
 func (x *Service) delegate(q *request.Request, rep *wire.Reply) {
-	all := &x.delegations
-	mode, earned := all.users.granted(q.Ino, q.Lock.Type)
+	mode, earned := x.delegations.users.granted(q.Ino, q.Lock.Type)
 	if !earned || !x.mayDelegate(q) {
 		return
 	}
@@ -62,8 +64,13 @@ func (x *Service) delegate(q *request.Request, rep *wire.Reply) {
 		mode = wire.LockWrite
 	}
 	d := &delegation{in: q.In, session: q.Session, mode: mode, ticket: rep.Lock.Ticket, until: x.Env.Now + wire.LockTermNs}
+	x.grantDelegation(q, d, rep)
+}
+
+func (x *Service) grantDelegation(q *request.Request, d *delegation, rep *wire.Reply) {
+	all := &x.delegations
 	rep.LocksDelegated = true
-	rep.SharedLocksOnly = mode == wire.LockRead
+	rep.SharedLocksOnly = d.mode == wire.LockRead
 	for _, flock := range []bool{false, true} { // the rank will not see the single locks (K3)
 		q.Stamp = max(q.Stamp, x.Sessions.Absences.NoteLock(q.In, d.asLock(flock)))
 	}
@@ -87,12 +94,16 @@ func (x *Service) mayDelegate(q *request.Request) bool {
 	switch {
 	case s.Features&wire.ClientLockTerm == 0 || q.Reclaims() || x.Env.Now < x.delegations.pausedUntil:
 		return false
-	case mayHold >= x.DelegateBelow || t.Len() > wire.MaxDelegatedLocks/2:
+	case mayHold >= x.DelegateBelow:
 		return false
-	case x.mayCostClaims(q.In):
+	case t != nil && (t.Len() > wire.MaxDelegatedLocks/2 || !onlyHolder(t, s)):
 		return false
 	}
-	return len(t.Waiting(false))+len(t.Waiting(true)) == 0 && len(t.Clients()) == 1
+	return !x.mayCostClaims(q.In)
+}
+
+func onlyHolder(t *filelock.Table, s *sessions.Session) bool {
+	return len(t.Waiting(false))+len(t.Waiting(true)) == 0 && slices.Equal(t.Clients(), []uint64{s.ID()})
 }
 
 // mayCostClaims reports whether a lock on the whole file could end a claim of a client that is still
@@ -128,6 +139,9 @@ func (x *Service) awaitReturn(q *request.Request) errno.Code {
 	d := x.delegationAgainst(q)
 	if d == nil {
 		return errno.OK
+	}
+	if d.queriesUntil != 0 {
+		return x.awaitQueries(q, d)
 	}
 	x.recall(d)
 	if d.session == q.Session {
@@ -171,7 +185,11 @@ func (x *Service) expireDelegations() {
 			x.Env.Timers.Set(&all.due, d.until)
 			return
 		}
-		x.recall(d)
+		if d.queriesUntil != 0 && x.Env.Now >= d.queriesUntil {
+			x.endQueries(d)
+		} else {
+			x.recall(d)
+		}
 	}
 	x.Env.Timers.Stop(&all.due)
 }
@@ -203,6 +221,10 @@ func (x *Service) recallFromSuccessor(s *sessions.Session) {
 func (x *Service) OnReturn(s *sessions.Session, m *wire.LocksReturn) {
 	d := x.delegations.byFile[x.Cache.Inode(m.Ino)]
 	if d == nil || d.session != s || d.ticket != m.Ticket {
+		return
+	}
+	if d.queriesUntil != 0 {
+		x.endQueries(d)
 		return
 	}
 	if len(m.Locks) > wire.MaxDelegatedLocks {

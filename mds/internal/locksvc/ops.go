@@ -117,6 +117,7 @@ func (x getlk) Apply(q *request.Request) errno.Code {
 	}
 	if rep.Lock.Type == wire.LockUnlock { // the caller may now take an absent holder for dead
 		x.noteLock(q)
+		x.delegateQueries(q, rep)
 	}
 	return q.Reply(rep)
 }

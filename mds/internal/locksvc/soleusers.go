@@ -18,6 +18,7 @@ type soleUsers map[wire.Ino]series
 type series struct {
 	client      uint64
 	grants      int
+	queries     int           // since the last grant
 	mode        wire.LockType // the strongest among those grants
 	last        int64
 	sharedUntil int64
@@ -34,6 +35,7 @@ func (u soleUsers) asked(ino wire.Ino, client uint64, now int64) {
 	}
 	if now < s.sharedUntil || now-s.last > seriesPauseNs {
 		s.grants = 0
+		s.queries = 0
 	}
 	s.client, s.last = client, now
 	u[ino] = s
@@ -47,6 +49,16 @@ func (u soleUsers) granted(ino wire.Ino, lock wire.LockType) (mode wire.LockType
 		s.mode = lock
 	}
 	s.grants = (s.grants + 1) % seriesGrants
+	s.queries = 0
 	u[ino] = s
 	return s.mode, s.grants == 0
+}
+
+// queried notes that the last request was a query that found no conflict, and reports whether that
+// completes a series.
+func (u soleUsers) queried(ino wire.Ino) (complete bool) {
+	s := u[ino]
+	s.queries = (s.queries + 1) % seriesGrants
+	u[ino] = s
+	return s.queries == 0
 }
