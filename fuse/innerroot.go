@@ -8,6 +8,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/shell/mountapi"
 )
 
 // The kernel creates node 1 before INIT has announced ACLs, and recent versions then never cache its
@@ -38,10 +40,7 @@ func lookupInnerRoot(name string, out *fuse.EntryOut) fuse.Status {
 func exposeInnerRoot(dir string) error {
 	inner, err := unix.OpenTree(unix.AT_FDCWD, filepath.Join(dir, innerRootName), unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err == nil {
-		if err = unix.Unmount(dir, unix.MNT_DETACH); err == nil {
-			err = unix.MoveMount(inner, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS)
-		}
-		err = errors.Join(err, unix.Close(inner))
+		err = errors.Join(mountapi.Replace(dir, inner), unix.Close(inner))
 	}
 	if err != nil {
 		return fmt.Errorf("fuse: %s: cache_root_acl: %w", dir, err)

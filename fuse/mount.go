@@ -83,8 +83,8 @@ func parseOptions(list []string) (options, error) {
 				o.batch = true
 			case "inotify":
 				o.inotify = true
-			case "cache_root_acl":
-				o.innerRoot = true
+			case "cache_root_acl", "no_cache_root_acl":
+				o.innerRoot = key == "cache_root_acl"
 			case "idmap", "noidmap":
 				o.idmap = key == "idmap"
 			case "no_rw_cache":

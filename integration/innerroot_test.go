@@ -3,10 +3,12 @@ package integration
 import (
 	"os"
 	"os/exec"
+	"strconv"
 	"syscall"
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/shell/mountapi"
 )
 
 func TestCachedRootACLFollowsOtherMounts(t *testing.T) {
@@ -38,4 +40,21 @@ func TestCachedRootACLFollowsOtherMounts(t *testing.T) {
 		must(t, os.Remove(other+"/f"))
 		c.Must("mount", "--takeover", inner)
 	}
+}
+
+func TestRootsMountsForAllUsersCacheTheRootACL(t *testing.T) {
+	if !mountapi.ReplacesAtOnce() {
+		t.Skip("it needs root and Linux 6.5")
+	}
+	const stats = 200
+	c := harness.Up(t, oneOSD)
+	requests := func(options string) int {
+		mnt := c.Mount("-o", options)
+		sh(t, mnt, `touch f; `+asUser+`sh -ec 'for i in $(seq $0); do test -e f; done' $1`, strconv.Itoa(stats))
+		return mountCounter(t, c, mnt, "mount_requests_total", `"GETXATTR"`)
+	}
+	if n := requests("allow_other"); n > stats/4 {
+		t.Errorf("%d path walks took %d requests for xattrs", stats, n)
+	}
+	t.Logf("with no_cache_root_acl they take %d", requests("allow_other,no_cache_root_acl"))
 }

@@ -56,7 +56,7 @@ conf=%[3]s mnt=%[1]s/mnt mnt2=%[1]s/mnt2 bin=%[4]s
 	out, err := script(`
 say() { echo "[$*]"; }
 mount -t fuse.capstan $conf $mnt -o rw,allow_other; say one $? $(cat $mnt/top)
-findmnt -n -o SOURCE,FSTYPE $mnt
+findmnt -nv -o SOURCE,FSTYPE $mnt
 mount -t fuse.capstan $conf $mnt >/dev/null; say busy $?
 mount -o remount,ro,noatime $mnt; say remount $? $(findmnt -n -o VFS-OPTIONS $mnt); touch $mnt/x; say remounted $?
 mount -o remount,rw,relatime $mnt; say back $? $(findmnt -n -o VFS-OPTIONS $mnt)

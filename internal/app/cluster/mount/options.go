@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/internal/shell/mountapi"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -93,13 +94,21 @@ func CleanSubdir(p string) (string, error) {
 	return strings.TrimPrefix(path.Clean("/"+p), "/"), nil
 }
 
-// withDefaults allows idmapped mounts of a volume that root mounts for all users, as containers need.
-// The option is written out so that a successor serves the connection in the same way.
+// withDefaults adds the options that root's mounts for all users get unless they say otherwise. They are
+// written out so that a successor serves the connection in the same way.
 func withDefaults(list string, id *wire.Identity) string {
 	options := fuse.SplitOptions(list)
+	if os.Geteuid() != 0 || !slices.Contains(options, "allow_other") {
+		return list
+	}
+	undecided := func(on, off string) bool { return !slices.Contains(options, on) && !slices.Contains(options, off) }
 	isVolume := id != nil && id.Path != "" && id.Path != "/" && !id.RootSquash
-	if isVolume && os.Geteuid() == 0 && slices.Contains(options, "allow_other") && !slices.Contains(options, "noidmap") && !slices.Contains(options, "idmap") {
-		return list + ",idmap"
+	if isVolume && undecided("idmap", "noidmap") { // containers need it
+		list += ",idmap"
+	}
+	// systemd or an automounter would take a moment without a mount for its end.
+	if undecided("cache_root_acl", "no_cache_root_acl") && mountapi.ReplacesAtOnce() {
+		list += ",cache_root_acl"
 	}
 	return list
 }
