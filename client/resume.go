@@ -23,6 +23,9 @@ func (c *Client) takeover() *takeover.Mount {
 			if kernelcache.HidesStores(in) || in.HasStalePages() || in.Mapping.Lost() {
 				c.mount().Drop(in, extent.Whole)
 			}
+		},
+		Lost: func(o *op.Op, r *wire.Request, cause error) {
+			c.changes.Replies.Lost(o, r, c.changes.Replies.PathOf(r), cause)
 		}}
 }
 

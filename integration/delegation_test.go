@@ -102,7 +102,7 @@ func changeBoth(r *rand.Rand, n int, dir, local string) error {
 
 func TestAsyncOperationsAgreeWithLocalOnes(t *testing.T) {
 	c := harness.Up(t)
-	a, b, local := c.Mount(), c.Mount(), t.TempDir()
+	a, b, local := c.Mount("-o", "restart"), c.Mount(), t.TempDir()
 	for seed := range uint64(30) {
 		name := fmt.Sprint(seed)
 		dir, oracle := mkdir(t, filepath.Join(a, name)), mkdir(t, filepath.Join(local, name))
@@ -195,7 +195,7 @@ func TestAsyncOperationsKeepQuotasAndOptions(t *testing.T) {
 		if n := countNames(t, filepath.Join(dir, "d")); n != 300 {
 			t.Errorf("-o %s: %d files were created, want 300", option, n)
 		}
-		if n := asyncOps(t, c, mnt); (n > 0) != (option == "rw") {
+		if n := asyncOps(t, c, mnt); (n > 0) == (option == "dirsync") {
 			t.Errorf("-o %s: %d asynchronous operations", option, n)
 		}
 	}

@@ -647,6 +647,8 @@ type CapUpdate struct {
 	Closed bool `wire:"optional,5"`
 	// Writer says that an update with Closed is still to come.
 	Writer bool `wire:"optional,6"`
+	// Inherited marks a flush of the mount's previous process, which the rank may have received from that.
+	Inherited bool `wire:"optional,6"`
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.

@@ -41,6 +41,9 @@ func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 	for asks := 0; err == nil && m.Enabled && !m.Env.Leaving && m.Env.Wrong == 0 && m.Sessions.Denial == nil; {
 		gaps := o.Gaps()
 		p, ok := m.predict(o, r)
+		if ok && !m.mayRunAhead(r, &p) && gaps == o.Gaps() {
+			break
+		}
 		if gaps != o.Gaps() {
 			continue
 		} else if !ok && (asks > 0 || !lostFs(r, p.dir) || !m.wants(p.dir)) {
@@ -68,6 +71,24 @@ func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 		err = m.ask(o, cmp.Or(lacking, p.dir))
 	}
 	return nil, err
+}
+
+// mayRunAhead reports whether the mount's key and options let a predictable request be asynchronous.
+func (m *Manager) mayRunAhead(r *wire.Request, p *prediction) bool {
+	// A truncation may wait for an update that has died with the process, and hold up the successor.
+	truncates := r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0
+	if m.Env.State.KeepsMessages() && (truncates || !p.dir.At.Speaks(wire.Level6)) {
+		return false
+	}
+	if key := m.Sessions.Identity; key == nil || !key.RootSquash {
+		return true
+	}
+	for _, in := range [...]*inode.Inode{p.dir, p.newDir, p.in, p.replaced} {
+		if in != nil && !r.SafeForSquashed(wire.Ownership{UID: in.Attr.UID, GID: in.Attr.GID}) {
+			return false
+		}
+	}
+	return wire.Ownership{UID: r.UID, GID: r.GID}.NotRoot()
 }
 
 // lostFs reports whether a change of entries cannot be predicted because another client has taken Fs on
@@ -102,6 +123,7 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 	if creates && CreatedType(r) == syscall.S_IFREG {
 		r.Layout = new(p.dir.Dir.Delegation.Layout())
 	}
+	cl.Progress = o.Progress
 	m.Requests.StartOn(cl, nil, s, r.Ino)
 	rank.mu.Unlock()
 	close(cl.Done)
@@ -113,6 +135,8 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 		m.Kernel.Renaming(o, cl, p.dir, cmp.Or(p.newDir, p.dir))
 	}
 	m.apply(o, cl, p, now)
+	m.Replies.SaveOutcome(cl)
+	cl.Progress = nil // the kernel's request ends before the call does
 	if session.MakesFile(r.Op) {
 		p.in.Changes.BeginCreation(&cl.Call)
 	}

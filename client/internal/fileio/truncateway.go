@@ -73,7 +73,7 @@ func (f *Files) truncateWay(in *inode.Inode, r *wire.Request, from truncateWay) 
 
 		soleWriter: in.Cap.Issued().Has(caps.FileExcl | caps.FileWr),
 		mayBuffer:  in.Holds(caps.FileExcl) && f.Data.MayBuffer(in) && !in.Cap.Revoking() && size <= in.Cap.MaxSize(),
-		async:      f.Async && f.Env.Wrong == 0,
+		async:      f.Async && f.Env.Wrong == 0 && !f.Env.State.KeepsMessages(),
 
 		idle:         in.Use.Reads()+in.Use.Writes()+in.Changes.Truncations() == 0 && !in.Mapping.MayBeDirty(),
 		onlyBuffered: in.OnlyBuffered(),

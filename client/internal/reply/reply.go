@@ -91,7 +91,7 @@ func (a *Applier) Complete(o *op.Op, cl *request.Call, m *wire.Reply) {
 	}
 	a.Apply(o, cl, x)
 	noteOwnChange(cl, x)
-	a.saveOutcome(cl)
+	a.SaveOutcome(cl)
 	if cl.Target != nil && m.Early && session.MakesFile(cl.Req.Op) {
 		cl.Target.Changes.BeginCreation(&cl.Call)
 	}
@@ -119,8 +119,8 @@ func noteOwnChange(cl *request.Call, x Inodes) {
 	}
 }
 
-// saveOutcome records it for a successor process, before the rank may forget it.
-func (a *Applier) saveOutcome(cl *request.Call) {
+// SaveOutcome records the outcome of a call for a successor process, before the rank may forget it.
+func (a *Applier) SaveOutcome(cl *request.Call) {
 	if cl.SavedUnlock != nil {
 		a.Env.State.Locks.Remove(cl.SavedUnlock)
 	}

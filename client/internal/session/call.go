@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
@@ -45,6 +46,8 @@ type Owner interface {
 	Settled(o *op.Op, errno uint32)
 	// Replayed says that it was sent to the rank's next holder.
 	Replayed(o *op.Op)
+	// Author returns who has made an answered change, and when.
+	Author() (author.Author, author.Order)
 }
 
 // Sent implements op.Reason's Call.
@@ -87,6 +90,7 @@ type Entry struct {
 	turn    uint64 // orders the early replies and flushes for a replay
 	unsent  bool   // a flush that was made without an open session
 	dropped bool
+	saved   mountstate.Saved // see mirror
 }
 
 func (e *Entry) unsafe() bool { return !e.dropped && (e.Early || e.Flush != nil) }
@@ -132,6 +136,7 @@ func (s *Session) drop(entries ...*Entry) {
 	defer s.mu.Unlock()
 	for _, e := range entries {
 		e.dropped = true
+		s.unmirror(e)
 		if e.Call != nil && e.Call.Async {
 			s.async--
 			s.asyncEnded(e.Tid)
@@ -176,6 +181,7 @@ func (s *Session) Start(cl *Call) {
 			e := &Entry{Flush: new(*u)}
 			u.FlushTid = s.track(e)
 			e.Flush.FlushTid = e.Tid
+			s.mirror(e, e.Flush)
 		}
 		r.Release[i].Oldest = s.oldest()
 	}
@@ -186,8 +192,10 @@ func (s *Session) Start(cl *Call) {
 
 func (s *Session) start(cl *Call) {
 	r, stage, urgent := cl.Req, mountstate.Sent, !cl.Async
+	var e *Entry
 	if r.Op.Mutates() {
-		r.Tid = s.track(&Entry{Call: cl, Early: cl.Async})
+		e = &Entry{Call: cl, Early: cl.Async}
+		r.Tid = s.track(e)
 	} else {
 		s.readTid++
 		r.Tid, stage = s.readTid|wire.ReadTid, mountstate.Locking
@@ -204,6 +212,7 @@ func (s *Session) start(cl *Call) {
 		s.window.noteUser(r.UID, now)
 	}
 	if cl.Async {
+		s.mirror(e, r) // after Progress, or a successor would send it and also run the kernel's request again
 		s.window.sent(r.Tid, now)
 		s.async++
 		urgent = s.lingering.Add(1) >= asyncBatch
@@ -229,7 +238,9 @@ func (s *Session) sendUpdate(u *wire.CapUpdate, urgent, recoverable bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if u.Dirty != 0 {
-		u.FlushTid = s.track(&Entry{Flush: u, Recoverable: recoverable, unsent: !s.IsOpen()})
+		e := &Entry{Flush: u, Recoverable: recoverable, unsent: !s.IsOpen()}
+		u.FlushTid = s.track(e)
+		s.mirror(e, u)
 		u = new(*u)
 	}
 	u.Oldest = s.oldest()

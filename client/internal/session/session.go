@@ -17,7 +17,8 @@ import (
 // Features are announced to every rank.
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
 	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
-	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientLoanZones | wire.ClientChanges
+	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientLoanZones | wire.ClientChanges |
+	wire.ClientSquashedAsync
 
 // Session is the one with a rank.
 type Session struct {

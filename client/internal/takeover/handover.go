@@ -37,6 +37,8 @@ type Mount struct {
 	Namespace *namespace.Namespace
 	// DropStale begins to drop the kernel's pages of a file if they may hide stores or be outdated.
 	DropStale func(*inode.Inode)
+	// Lost reports a change that a program has seen succeed.
+	Lost func(o *op.Op, r *wire.Request, cause error)
 }
 
 // Prepare does the slow part of a handover while requests are still served: it lets the kernel's names

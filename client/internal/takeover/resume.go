@@ -27,6 +27,7 @@ type Resumption struct {
 	ready        chan struct{}
 	ranks        map[*session.Session]*resumedRank
 	inFlight     []*mountstate.Progress
+	inherited    []mountstate.Message
 	open, mapped []wire.Ino
 }
 
@@ -61,7 +62,12 @@ func (r *Resumption) Connect(ctx context.Context, inFlight []*mountstate.Progres
 	}
 	o := r.Env.BeginExclusive(nil)
 	defer o.End()
+	inherited, err := r.state.Messages.All()
+	if err != nil {
+		return err
+	}
 	r.inFlight = inFlight
+	r.inherited = inherited
 	for in := range r.Inodes.All {
 		if in.Used() {
 			r.open = append(r.open, in.Ino)
@@ -119,6 +125,7 @@ func (r *Resumption) Ask(s *session.Session) {
 	}
 	m := &wire.SessionResume{Instance: r.Sessions.Instance, Attempt: r.attempt(s), Host: r.Sessions.Host,
 		Features: session.Features | r.Sessions.Optional, Clean: r.state.Clean, Open: r.open, Mapped: r.mapped}
+	m.InFlight = r.sendInherited(s)
 	for _, p := range r.inFlight {
 		if p.Rank == s.Rank && (p.Stage == mountstate.Sent || p.Stage == mountstate.Locking) {
 			m.InFlight = append(m.InFlight, p.Tid)
@@ -151,9 +158,12 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	r.settleRequests()
 	unflushed := r.restoreMappings()
 	r.reportLosses(evicted)
+	r.Env.Stops.MirrorIn(r.state)
+	if err := r.settleInherited(o); err != nil {
+		return err
+	}
 	r.state.Clean, r.Env.State, r.Sessions.Resumer = false, r.state, nil
 	r.restoreHolders()
-	r.Env.Stops.MirrorIn(r.state)
 	if unlocks := r.restoreLocks(); evicted {
 		r.Env.Log.Error().Stringer("instance", r.Sessions.Instance).
 			Msg("the session cannot be resumed: the mount goes on without its file locks")
@@ -190,6 +200,9 @@ func (r *Resumption) End(ctx context.Context) (err error) {
 	defer o.End()
 	r.Sessions.Closing = true
 	r.reportLosses(false)
+	if err := r.settleInherited(o); err != nil {
+		return err
+	}
 	closed := func(m wire.Message) bool { return m.WireType() == wire.TSessionClosed }
 	for _, s := range r.closeSessions() {
 		for err == nil && r.of(s).known() && !slices.ContainsFunc(r.of(s).held, closed) {

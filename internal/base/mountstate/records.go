@@ -157,6 +157,21 @@ type Stop struct {
 	OfHost               bool      // Session is one of this host
 }
 
+const pieceBytes = 224
+
+// Piece is a part of an encoded Message.
+type Piece struct {
+	Tid          wire.Tid
+	Rank         wire.Rank
+	Size, Offset uint32 // of the whole message, and of Data in it
+	By           Program
+	Type         wire.Type
+	Data         [pieceBytes]byte
+}
+
+// Program is the caller that has made a request.
+type Program struct{ UID, Thread, Session uint32 }
+
 // LockOwner is an owner of range locks that may be the open file itself.
 type LockOwner struct{ Handle, Owner uint64 }
 

@@ -29,6 +29,7 @@ const (
 	inotifyAt     = headerBytes / 4 * 3
 	holdersAt     = headerBytes / 8 * 7
 	stopsAt       = holdersAt + 4
+	piecesAt      = stopsAt + 4
 	// The file is sparse. After the header's, it has one region for each table.
 	regions     = 7
 	regionBytes = 1 << 40
@@ -36,6 +37,8 @@ const (
 	holdersStart = regionBytes / 2
 	// The stops, which are few, lie below them.
 	stopsStart = regionBytes / 4
+	// Below those lie the pieces of messages.
+	piecesStart = regionBytes / 8
 )
 
 // State is the state of one mount.
@@ -55,9 +58,11 @@ type State struct {
 	WatchedNames Table[WatchedName]
 	Holders      Table[Holder]
 	Stops        Table[Stop]
+	Messages     Messages
 
 	holderChunks *uint32
 	stopChunks   *uint32
+	pieceChunks  *uint32
 	fd           int
 }
 
@@ -107,7 +112,7 @@ func mapHeader(fd int) (*State, error) {
 	}
 	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), InSnapshots: (*InSnapshots)(unsafe.Pointer(&b[inSnapshotsAt])),
 		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), holderChunks: (*uint32)(unsafe.Pointer(&b[holdersAt])),
-		stopChunks: (*uint32)(unsafe.Pointer(&b[stopsAt])), fd: fd}, nil
+		stopChunks: (*uint32)(unsafe.Pointer(&b[stopsAt])), pieceChunks: (*uint32)(unsafe.Pointer(&b[piecesAt])), fd: fd}, nil
 }
 
 // LiveRoot is the directory of the live tree at or above the mount's root.
@@ -123,6 +128,7 @@ func (s *State) Load() {
 	s.WatchedNames.load(region{fd: s.fd, start: (regions + 1) * regionBytes, count: &s.Inotify.Chunks})
 	s.Holders.load(region{fd: s.fd, start: holdersStart, count: s.holderChunks})
 	s.Stops.load(region{fd: s.fd, start: stopsStart, count: s.stopChunks})
+	s.Messages.pieces.load(region{fd: s.fd, start: piecesStart, count: s.pieceChunks})
 }
 
 // FD returns the descriptor to pass to a successor.

@@ -105,6 +105,9 @@ func TestLayoutIsFrozen(t *testing.T) {
 	if size := reflect.TypeFor[Stop]().Size(); size != 40 {
 		t.Errorf("the record of a stop has %d bytes: raise Version", size)
 	}
+	if size := reflect.TypeFor[Piece]().Size(); size != 264 {
+		t.Errorf("a piece of a message has %d bytes: raise Version", size)
+	}
 	digests := map[int]string{1: "b54bc68577dd2e1d"}
 	if got := fmt.Sprintf("%.8x", sha256.Sum256([]byte(layout))); got != digests[Version] {
 		t.Errorf("the layout has digest %s: raise Version, and convert the released ones in Load", got)

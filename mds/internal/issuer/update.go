@@ -24,7 +24,7 @@ func (c *Caps) find(s *sessions.Session, ino wire.Ino) (*cache.Inode, *caps.Reco
 func (c *Caps) OnUpdate(s *sessions.Session, m *wire.CapUpdate) {
 	s.Done.Acknowledge(m.Oldest)
 	c.Trace.Update(s, m)
-	if c.Host.Intercept(s, m) {
+	if m.Inherited && c.Flushed(s, m) || c.Host.Intercept(s, m) {
 		return
 	}
 	switch in, rec := c.find(s, m.Ino); {

@@ -1,0 +1,88 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
+)
+
+// podOptions are those that the CSI driver gives a volume.
+const podOptions = "allow_other,restart,cache_root_acl"
+
+const asUser = "setpriv --reuid 1000 --regid 1000 --clear-groups "
+
+func TestPodsAndSquashedKeysGetDelegations(t *testing.T) {
+	need(t, "rsync")
+	const files = 200
+	c := harness.Up(t, harness.Args("--osds", "1", "--ranks", "1"))
+	c.Must("volume", "create", "v", "--size", "1GiB", "--mode", "0777")
+	volumeKey := c.Dir + "/volume.conf"
+	c.Must("volume", "key", "v", "--out", volumeKey)
+	admin := c.Mount()
+	sh(t, admin, `chmod 1777 .`)
+	local := ext4Dir(t)
+	sh(t, local, `chmod 755 .; for d in $(seq 4); do mkdir -p tree/$d; for f in $(seq 50); do seq $f >tree/$d/$f; done; done
+		tar cf tree.tar tree`)
+	for kind, mnt := range map[string]string{
+		"pod":      c.Mount("--conf", volumeKey, "-o", podOptions),
+		"squashed": c.Mount("--conf", createKey(c, "squashed", "--root-squash"), "-o", "allow_other"),
+	} {
+		round := 0
+		for _, script := range []string{`tar -C $2 -xf "$1"/tree.tar`, `rsync -a "$1"/tree $2`} {
+			testkit.Await(t, kind+": few waits in "+script, func() error { // a strained rank delegates nothing
+				round++
+				dir, before := fmt.Sprint("run", round), rankWaits(t, c, mnt)
+				sh(t, mnt, asUser+`mkdir $2; `+asUser+script, local, dir)
+				waits := rankWaits(t, c, mnt) - before
+				sh(t, mnt, `diff -r "$1"/tree $2/tree`, local, dir)
+				if waits > files/4 {
+					return fmt.Errorf("%d waits for %d files", waits, files)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+// A refusal must reach the program, and not become a loss after it has seen success.
+func TestASquashedKeyLeavesRootsFilesToTheRank(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	admin := c.Mount()
+	sh(t, admin, `install -d -o 1000 -g 1000 home; touch home/roots home/wheel; chown 1000:0 home/wheel`)
+	c.Unmount(admin)
+	mnt := c.Mount("--conf", createKey(c, "squashed", "--root-squash"), "-o", "allow_other")
+	testkit.Await(t, "a delegation", func() bool {
+		sh(t, mnt+"/home", asUser+`touch $(seq 20); `+asUser+`rm $(seq 20)`)
+		return asyncOps(t, c, mnt) > 0
+	})
+	inGroupRoot := "setpriv --reuid 1000 --regid 1000 --groups 0 "
+	shellIn(t, mnt+"/home", "Operation not permitted", asUser+`touch $(seq 20); `+inGroupRoot+"chgrp 0 20")
+	shellIn(t, mnt+"/home", "", asUser+`sh -ec 'touch $(seq 21 40); chmod 2755 wheel; mv roots moved; rm -f moved'
+		test $(stat -c %a wheel) = 755; sync -f .`)
+}
+
+func TestAsyncOperationsSurviveACrashOfTheMountProcess(t *testing.T) {
+	s := newSurvivor(t, "-o", "restart")
+	const publish = `cd $1; for i in $(seq $2 $3); do echo $i >new; mv new current; mkdir $i; ln -s current $i/link; done`
+	for round := range 2 {
+		dir := fmt.Sprint("d", round)
+		must(t, os.Mkdir(s.mnt+"/"+dir, 0o755))
+		last := 0
+		testkit.Await(t, "asynchronous operations", func() bool {
+			before := asyncOps(t, s.Cluster, s.mnt)
+			sh(t, s.mnt, publish, dir, fmt.Sprint(last+1), fmt.Sprint(last+20))
+			last += 20
+			return asyncOps(t, s.Cluster, s.mnt) > before
+		})
+		// The program itself kills the process, before a batch is due.
+		old := s.process(t)
+		sh(t, s.mnt, publish+`; mkdir end; : >end/a; : >end/b; kill -KILL $4`, dir, fmt.Sprint(last+1), fmt.Sprint(last+5), fmt.Sprint(old.PID))
+		s.processAfter(t, old.Generation)
+		for _, root := range []string{s.mnt, s.other} {
+			sh(t, root+"/"+dir, `test $(cat current) = $1; ls end/a end/b; for i in $(seq $1); do test -L $i/link; done`, fmt.Sprint(last+5))
+		}
+	}
+}
