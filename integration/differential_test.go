@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,13 +30,34 @@ import (
 func TestDifferential(t *testing.T) {
 	local := ext4Dir(t)
 	c := harness.Up(t)
-	var servers []int
+	runDifferential(t, c.Mount("-o", "allow_other"), c.Mount("-o", "allow_other"), local, mdsPIDs(c))
+}
+
+func TestDifferentialInPods(t *testing.T) {
+	local := ext4Dir(t)
+	c := harness.Up(t)
+	key := filepath.Join(c.Dir, "volume.conf")
+	c.Must("volume", "create", "v", "--size", "1GiB", "--mode", "0755")
+	c.Must("volume", "key", "v", "--out", key)
+	runDifferential(t, c.Mount("--conf", key, "-o", podOptions), c.Mount("--conf", key, "-o", podOptions), local, mdsPIDs(c))
+}
+
+func TestDifferentialWithRootSquashed(t *testing.T) {
+	local := ext4Dir(t)
+	c := harness.Up(t)
+	admin, key := c.Mount(), createKey(c, "squashed", "--root-squash")
+	must(t, os.Chmod(admin, 0o777))
+	a, b := c.Mount("--conf", key, "-o", "allow_other"), c.Mount("--conf", key, "-o", "allow_other")
+	runPrograms(t, func() (*differ.Runner, error) { return differ.StartSquashed(a, b, admin, local, mdsPIDs(c)) })
+}
+
+func mdsPIDs(c *harness.Cluster) (pids []int) {
 	for _, p := range c.Procs() {
 		if p.Role == "mds" && p.PID > 0 {
-			servers = append(servers, p.PID)
+			pids = append(pids, p.PID)
 		}
 	}
-	runDifferential(t, c.Mount("-o", "allow_other"), c.Mount("-o", "allow_other"), local, servers)
+	return pids
 }
 
 // The programs demand nothing that Linux itself does not keep to.
@@ -70,6 +92,10 @@ func differSetting(t *testing.T, name string, fallback uint64) uint64 {
 }
 
 func runDifferential(t *testing.T, a, b, local string, servers []int, only ...string) {
+	runPrograms(t, func() (*differ.Runner, error) { return differ.Start(a, b, local, servers) }, only...)
+}
+
+func runPrograms(t *testing.T, start func() (*differ.Runner, error), only ...string) {
 	const maxReports = 3 // for each profile
 	from, scale := seeds.First(t), max(1, differSetting(t, "SCALE", 1))
 	part := max(1, differSetting(t, "PART", 1))
@@ -78,7 +104,7 @@ func runDifferential(t *testing.T, a, b, local string, servers []int, only ...st
 			continue
 		}
 		t.Run(profile.Name, func(t *testing.T) {
-			r, err := differ.Start(a, b, local, servers)
+			r, err := start()
 			must(t, err)
 			defer func() { must(t, r.Close()) }()
 			r.Shrink = time.Duration(differSetting(t, "SHRINK", 10)) * time.Second

@@ -27,6 +27,9 @@ func (t *turn) read(dir string) (filetree.Tree, error) {
 // readHome reads the home through a mount. After the disaster, it takes the data of files that fail
 // with EIO from the model.
 func (t *turn) readHome(mount *site.Client) (filetree.Tree, error) {
+	if mount == t.squashed { // root could not read all of it there
+		mount = t.soundMount()
+	}
 	reader := t.as(0, mount)
 	tree, err := reader.read(reader.inHome("."))
 	if t.destroyed {

@@ -27,8 +27,9 @@
 // # What a run does
 //
 // The cluster is that of `make faults`, with TLS and keys. It has two ranks, a data pool coded as
-// 2+1, and a pool with two replicas. There are three mounts: a plain one, one with the disk cache,
-// and one of the previous release. A second cluster is the mirror's target. With every third seed
+// 2+1, and a pool with two replicas. There are four mounts: a plain one, one with `restart` and the disk
+// cache, one of the previous release, and one that squashes root.
+// A second cluster is the mirror's target. With every third seed
 // the servers are encrypted, and lose power while they rotate their secret. `ENCRYPTED=1` or
 // `ENCRYPTED=0` overrides that choice.
 //

@@ -47,6 +47,8 @@ func run(t *testing.T, seed uint64) []string {
 		d.checkWatcher()
 	}
 	d.crew.stop()
+	w.squashed.Unmount()
+	w.squashed = nil
 
 	d.logf("checking everything")
 	if w.compressed {

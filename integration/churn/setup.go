@@ -68,6 +68,7 @@ func newWorld(t *testing.T, encrypted, compressed bool) *world {
 		c.Clients[0].Must("seq 200000 >mnt/text-at-rest")
 	}
 	w.makeHomes(local)
+	w.squashed = c.AddSquashed("-o allow_other")
 	w.gateway = startGateway(w)
 	c.AwaitHealthy()
 	return w

@@ -70,6 +70,9 @@ func (wk *worker) perform(op operation) error {
 	case op.callers == anybody && n == 1:
 		t.uid = wk.neighbour().uid
 	}
+	if op.scope == plainCalls && t.uid != 0 && wk.squashed != nil && t.oneIn(4) {
+		t.mount = wk.squashed
+	}
 	err := op.run(t)
 	if err == nil {
 		wk.operations.add(op.name)

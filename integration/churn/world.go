@@ -22,6 +22,8 @@ type world struct {
 	program string        // a copy of capstan that every user may run
 	homes   []*home
 	gateway *gateway // nil: none runs
+	// squashed has a key that squashes root. It serves only the plain calls of users, and is never a victim.
+	squashed *site.Client
 
 	met        tally // known failures
 	operations tally

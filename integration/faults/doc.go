@@ -20,7 +20,8 @@
 // sector that a file of one server uses, and then does what health asks for. Odd seeds use two ranks. A further cluster runs `CODED_CYCLES`
 // (3) faults while it encodes whatever rests. Another runs `COMPRESSED_CYCLES` (3) while it
 // compresses files of text, random bytes and holes. The seed chooses between copies and the profile
-// 2+1.
+// 2+1. The mounts have the option `restart`, as those of pods do. With every third seed their keys
+// squash root; `SQUASHED=1` or `SQUASHED=0` overrides that choice.
 //
 //	make faults                                  # each kind of fault once
 //	make faults CYCLES=200 JOBS=3                # shared among three clusters

@@ -127,10 +127,18 @@ var (
 // expiryCycles is the shortest run that, with every fifth seed, spends five minutes on absence.Expiry.
 const expiryCycles = 30
 
+// squashes says whether a seed's clients have keys that squash root.
+func squashes(seed uint64) bool {
+	if chosen := os.Getenv("SQUASHED"); chosen != "" {
+		return chosen == "1"
+	}
+	return seed%3 == 0
+}
+
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
 	settings := "mds_balance_min_load = 1\n" + absence.Settings // two ranks then place directories and serve replicas
 	cl := newCluster(t, "-o restart", site.Options{Disks: true, Weak: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: settings,
-		Limit: time.Duration(20+2*cycles) * time.Minute})
+		Limit: time.Duration(20+2*cycles) * time.Minute, Squashed: squashes(seed)})
 	defer cl.ExplainFailure()
 	if pool != replicated {
 		cl.Admin.Must("capstan config set ec_after 1ms")

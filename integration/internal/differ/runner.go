@@ -28,8 +28,17 @@ type Runner struct {
 // able to reach them and the directory local. servers are the pids of the metadata daemons, which
 // are paused for a moment to make calls race.
 func Start(a, b, local string, servers []int) (*Runner, error) {
-	r := &Runner{mounts: [2]string{a, b}, local: [2]string{local, local}, team: team{servers: servers}}
+	return StartSquashed(a, b, "", local, servers)
+}
+
+// StartSquashed is Start for mounts that squash root, if admin is the same directory on one that does not.
+// The steps of root are then made by the user that it would become, on both sides.
+func StartSquashed(a, b, admin, local string, servers []int) (*Runner, error) {
+	r := &Runner{mounts: [2]string{a, b}, local: [2]string{local, local}, team: team{servers: servers, admin: admin}}
 	for _, id := range identities {
+		if id.UID == 0 {
+			id.UID = r.team.owner()
+		}
 		p, err := StartProcess(id)
 		if err != nil {
 			return nil, errors.Join(err, r.Close())

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // stepLimit is how long a step may take before the run ends with os.ErrDeadlineExceeded.
@@ -16,7 +18,16 @@ const stepLimit = 2 * time.Minute
 // team has one process for each actor.
 type team struct {
 	processes []*Process
-	servers   []int // pids
+	servers   []int  // pids
+	admin     string // see StartSquashed
+}
+
+// owner is the user and group of a program's directory.
+func (t team) owner() int {
+	if t.admin != "" {
+		return wire.Nobody
+	}
+	return 0
 }
 
 func (t team) reset(dirs [2]string) error {
@@ -56,7 +67,7 @@ func (t team) execute(p program, roots [2]string, o order) (trace, error) {
 		return tr, err
 	}
 	dirs := [2]string{dir, filepath.Join(roots[1], filepath.Base(dir))}
-	if err := errors.Join(os.Chmod(dir, 0o777), t.reset(dirs)); err != nil {
+	if err := errors.Join(os.Chown(dir, t.owner(), t.owner()), os.Chmod(dir, 0o777), t.reset(dirs)); err != nil {
 		return tr, err
 	}
 	var local *localTree
@@ -66,6 +77,9 @@ func (t team) execute(p program, roots [2]string, o order) (trace, error) {
 	tr.began = time.Now().UnixNano()
 	if err := errors.Join(t.play(p, o, local, tr.results), local.close()); err != nil {
 		return tr, err
+	}
+	if t.admin != "" && local == nil {
+		dir = filepath.Join(t.admin, filepath.Base(dir))
 	}
 	return tr, errors.Join(t.reset(dirs), os.RemoveAll(dir))
 }

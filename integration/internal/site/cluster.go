@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 const dirFlag = " --dir $PWD/var/lib/capstan"
@@ -30,6 +31,8 @@ type Cluster struct {
 	guest  *Client
 	join   string // the command that gives a host its key
 	secret string // of the servers; empty: they are not encrypted
+
+	squashed bool
 }
 
 // Options describe a cluster.
@@ -45,6 +48,7 @@ type Options struct {
 	Limit    time.Duration
 
 	Encrypted bool // needs Disks
+	Squashed  bool // the keys of all clients squash root
 }
 
 // New starts a healthy cluster without clients, which ends with the test.
@@ -66,6 +70,10 @@ func New(t *testing.T, o Options) *Cluster {
 		c.Ranks = o.Ranks
 		c.Admin.Must(fmt.Sprint("capstan fs set ranks ", o.Ranks, " && capstan fs set ranks auto"))
 		c.AwaitHealthy()
+	}
+	if o.Squashed {
+		c.squashed = true
+		c.Admin.Must(fmt.Sprintf("capstan mount --log $PWD/log $PWD/mnt && chown %d:%[1]d mnt && capstan umount $PWD/mnt", wire.Nobody))
 	}
 	return c
 }
@@ -144,7 +152,24 @@ func (c *Cluster) MountGuest() *Client {
 func (c *Cluster) joinClient(name, program, mountFlags string) *Client {
 	client := &Client{Host: Host{c.LAN.Add(name), c.t}, program: program, flags: mountFlags}
 	client.Must(c.join + " --client")
+	if c.squashed {
+		c.squash(client)
+	}
 	return client
+}
+
+// AddSquashed mounts with a key that squashes root, on a host that is not among Clients. The caller unmounts it.
+func (c *Cluster) AddSquashed(mountFlags string) *Client {
+	client := c.joinClient("squashed", "capstan", mountFlags)
+	c.squash(client)
+	client.Mount()
+	return client
+}
+
+// squash replaces a host's key.
+func (c *Cluster) squash(client *Client) {
+	c.Admin.Must(fmt.Sprintf("capstan auth create squashed-%s --root-squash --snapshots --out %s/squashed.conf", client.Name, client.Dir))
+	client.Must("mv squashed.conf $CAPSTAN_CONF")
 }
 
 // T returns the test that the cluster belongs to.
