@@ -4,11 +4,14 @@
 package perm
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -79,10 +82,28 @@ func OutsideNamespace(tid uint32) (c Creds, nested bool) {
 
 // HostIDs returns the ids with which a thread uses files, as this process sees them.
 func HostIDs(tid uint32) (uid, gid uint32) {
+	if info, err := pidfdCreds(tid); err == nil {
+		return info.Fsuid, info.Fsgid
+	}
 	if c := parseStatus(contents(fmt.Sprintf("/proc/%d/status", tid))); c.Exact {
 		return c.UID, c.GID
 	}
 	return noID, noID
+}
+
+// pidfdCreds needs Linux 6.13, and costs a tenth of a read of /proc.
+func pidfdCreds(tid uint32) (info unix.PidfdInfo, err error) {
+	const ofThread, withCreds = unix.O_EXCL, 1 << 1 // PIDFD_THREAD, PIDFD_INFO_CREDS
+	fd, err := unix.PidfdOpen(int(tid), ofThread)
+	if err != nil {
+		return info, err
+	}
+	info.Mask = withCreds
+	err = unix.IoctlPidfdInfo(fd, &info)
+	if err == nil && info.Mask&withCreds == 0 { // the thread has ended
+		err = unix.ESRCH
+	}
+	return info, errors.Join(err, unix.Close(fd))
 }
 
 // contents is empty for a file of /proc that is absent or hidden.
