@@ -7,7 +7,7 @@
 //
 // # The published figures
 //
-// `make figures` runs `bench compare` and then `make fault-times`. It replaces the text between
+// `make figures` runs `bench compare`, `bench ranks` and `make fault-times`. It replaces the text between
 // `<!-- figures: NAME -->` and `<!-- end -->` in the manual's pages, so do not edit that text.
 //
 //	make figures                  # as root, on an idle machine
@@ -30,6 +30,8 @@
 //     and cold workloads drop its cache. CPU time includes all kernel threads.
 //   - data at rest: `-only 'stored-*'`. Writes ignore the time limit, wait until the pool has
 //     encoded or compressed the data, and report its space.
+//   - whole programs: `-only 'run-*'`. A rate is runs a second. The peers `capstan-pod` and
+//     `capstan-squash` have the mounts that pods and cluster nodes usually get.
 //   - a training job: `-only 'dataset-*'`. The Python package, 32 threads or one thread read `-n`
 //     files of 4 KiB, or an eighth as many of 110 KB. CPU time is that of Python and its mount.
 //

@@ -39,6 +39,7 @@ var commands = []command{
 	preset("warm", "capstan loopback", "-only=*-warm"),
 	preset("locks", "capstan", "-only=*-pingpong"),
 	preset("latency", "capstan", "-rtt=1ms"),
+	preset("programs", "capstan-tls capstan-pod capstan-squash", "-only=run-* -rtt=200us"),
 	preset("dataset", "capstan", "-only=dataset-* -n=16384"),
 	preset("encryption", "capstan-encrypted capstan-tls",
 		"-only=seq-write,seq-read-cold,fsync-*,create-empty,stat-cold,rename-same-dir,unlink -big=512 -n=5000 -cap=1m"),

@@ -72,8 +72,21 @@ func (r *Rank) start() {
 	}
 }
 
+// StoreDirs makes the next steps store the changed directories that would otherwise be stored once they have
+// rested. It returns how many are left.
+func (r *Rank) StoreDirs() int {
+	if !r.storesAhead() {
+		return 0
+	}
+	return r.snaps.ahead.Hurry()
+}
+
+func (r *Rank) storesAhead() bool {
+	return r.env.Active() && r.env.FSMap != nil && r.env.FSMap.Snapshots
+}
+
 func (r *Rank) runSnapshots() {
-	if r.env.Active() && r.env.FSMap != nil && r.env.FSMap.Snapshots {
+	if r.storesAhead() {
 		r.snaps.ahead.Run()
 	}
 	for again := true; again; {

@@ -26,7 +26,7 @@ move_osds() {
 up() {
 	local flags=(${STANDBYS:+--standbys "$STANDBYS"} ${OSD_SIZE:+--osd-size "$OSD_SIZE"} ${OSDS:+--osds "$OSDS" --balance-every 0})
 	[ -z "${RANKS:-}" ] || flags+=(--ranks "$RANKS" --standbys 0 --osds 1 --pool-size 1)
-	if variant tls encrypted; then flags+=(--secure); fi
+	if variant tls encrypted pod squash; then flags+=(--secure); fi
 	if variant encrypted; then
 		(umask 077 && head -c 32 /dev/urandom | base64 >"$dir/secret")
 		flags+=(--secret-from "file:$dir/secret")
@@ -39,12 +39,36 @@ up() {
 	fi
 	if variant ec ec-zstd; then admin pool set data ec 4+2; fi
 	if variant zstd ec-zstd; then admin pool set data compress on; fi
+	if variant pod; then
+		admin volume create bench --size 1TiB --mode 0777
+		admin volume key bench --out "$dir/key.conf"
+	elif variant squash; then
+		remount
+		chmod 1777 "$dir/mnt-a"
+		admin auth create squashed --root-squash --out "$dir/key.conf"
+	fi
 	remount
 }
 
 mount_client() {
-	start "${1##*/}" "$BINARY" mount -f -o "allow_other${BATCH:+,batch}" --conf "$cluster/capstan.conf" \
-		${CAPSTAN_MOUNT_OPTS:+-o "$CAPSTAN_MOUNT_OPTS"} "$1"
+	local conf=$cluster/capstan.conf options=allow_other${BATCH:+,batch}
+	[ ! -e "$dir/key.conf" ] || conf=$dir/key.conf
+	if variant pod; then options+=,restart,cache_root_acl; fi
+	start "${1##*/}" "$BINARY" mount -f -o "$options" --conf "$conf" ${CAPSTAN_MOUNT_OPTS:+-o "$CAPSTAN_MOUNT_OPTS"} "$1"
+}
+
+rank_holder() { admin fs status | awk '$1 == "rank" && $2 == 0 { print $4 }'; }
+
+dirs_stored() { [ "$(admin daemon "$(rank_holder)" store-dirs --json)" = 0 ]; }
+
+drain() {
+	local name
+	for name in $mounts; do sync -f "$dir/$name"; done
+	if admin daemon "$(rank_holder)" store-dirs >/dev/null; then
+		await 60 dirs_stored
+	else
+		sleep 10 # an older revision stores its directories when they have rested
+	fi
 }
 
 convert() {
@@ -60,9 +84,7 @@ ranks() {
 	dev status --json | json '*(daemon["pid"] for daemon in j if daemon["role"] == "mds")'
 }
 
-failover() {
-	dev kill "$(admin fs status | awk '$1 == "rank" && $2 == 0 { print $4 }')"
-}
+failover() { dev kill "$(rank_holder)"; }
 
 used_bytes() { admin status --json | json 'sum(osd["used"] for osd in j["osds"])'; }
 

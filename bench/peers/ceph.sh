@@ -94,12 +94,19 @@ up() {
 	if variant ec; then setfattr -n ceph.dir.layout.pool -v coded "$dir/mnt-a"; fi
 }
 
+active_socket() {
+	[ -e "$dir/active" ] || admin mds stat | sed -E 's/.*0=([^=]+)=up:active.*/\1/' >"$dir/active"
+	echo "$dir/run/mds.$(cat "$dir/active")".*.asok
+}
+
 all_active() { [ "$(admin fs get bench | grep -c up:active)" = "$RANKS" ]; }
 
 ranks() {
 	await 180 all_active
 	cat "$dir"/pids/mds-*
 }
+
+drain() { ceph --admin-daemon "$(active_socket)" flush journal; }
 
 failover() { admin mds fail bench:0; }
 

@@ -1,4 +1,4 @@
-# Sourced by each peer's script, which is run as PEER.sh check|up|remount|evict|settle|ranks|failover|down [DIR].
+# Sourced by each peer's script, which is run as PEER.sh check|up|remount|drain|evict|settle|ranks|failover|down [DIR].
 #
 #   check     fail, naming what to install, unless the peer can run here
 #   up        create DIR, start the servers and mount DIR/mnt-a and DIR/mnt-b
@@ -6,11 +6,12 @@
 #             as "mnt-1 mnt-2", it mounts those instead
 #   ranks     print the process ids of the RANKS metadata servers, if up was given that number
 #   failover  replace the active metadata server, and return when that has begun
+#   drain     make the mounts and servers do the work that they have deferred
 #   evict     drop file data from the servers' caches
 #   settle    wait until all data has its final form, and print the bytes that the servers use
 #   down      unmount, stop what up started and delete DIR
 #
-# A peer defines check, up and mount_client MOUNTPOINT, and then calls main. It may define evict,
+# A peer defines check, up and mount_client MOUNTPOINT, and then calls main. It may define drain, evict,
 # and convert and used_bytes for settle. If OSD_DISKS is set, OSD n keeps its files in OSD_DISKS/n.
 set -euo pipefail
 action=${1:-} dir=${2:-}
@@ -82,6 +83,8 @@ failover() { die "has no metadata server"; }
 
 convert() { :; }
 
+drain() { :; }
+
 settle() {
 	local before used
 	convert >&2
@@ -119,12 +122,12 @@ down() {
 
 main() {
 	case $action:$dir in
-	check:* | remount:/* | evict:/* | settle:/* | ranks:/* | failover:/* | down:/*) "$action" ;;
+	check:* | remount:/* | drain:/* | evict:/* | settle:/* | ranks:/* | failover:/* | down:/*) "$action" ;;
 	up:/*)
 		mkdir "$dir"
 		mkdir "$dir"/{log,pids,mnt-a,mnt-b}
 		up
 		;;
-	*) die "usage: $0 check | up DIR | remount DIR | evict DIR | settle DIR | ranks DIR | failover DIR | down DIR, where DIR is absolute" ;;
+	*) die "usage: $0 check | up DIR | remount DIR | drain DIR | evict DIR | settle DIR | ranks DIR | failover DIR | down DIR, where DIR is absolute" ;;
 	esac
 }

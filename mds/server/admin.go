@@ -47,6 +47,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		return st, nil
 	})
 	reg.Register("subtrees", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.SubtreeLoads(), nil }))
+	reg.Register("store-dirs", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.StoreDirs(), nil }))
 	reg.Register("users", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.LargestUsers(), nil }))
 	reg.Register("balance-turn", ask(func(r *mds.Rank, args json.RawMessage) (any, error) {
 		on := word(args) == "on"

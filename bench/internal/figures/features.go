@@ -8,12 +8,50 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/rig"
 )
 
-// The figures of single features: datasets, encryption, compression and changes.
+// The figures of single features: whole programs, datasets, encryption, compression and changes.
 
 // featurePart has one table, and says below it when that was measured.
 func featurePart(name string, measure func(size sizes, out string) results, table func(results) string) part {
 	write := func(r results) string { return table(r) + "\nMeasured on " + r.Date + ".\n" }
 	return part{name: name, measure: measure, sections: []section{{"docs/performance.md", name, write}}}
+}
+
+var programs = []workload{
+	{name: "run-tar", title: "`tar x`"},
+	{name: "run-rsync", title: "`rsync -a`"},
+	{name: "run-git-clone", title: "`git clone`"},
+	{name: "run-git-status", title: "`git status`, cold"},
+	{name: "run-imports", title: "Python's imports, cold"},
+	{name: "run-c-build", title: "A C build, cold"},
+}
+
+func measurePrograms(size sizes, out string) results {
+	r, installed := begin(size, peer{"capstan-tls", "plain mount", nil}, peer{"capstan-pod", "a pod's", nil},
+		peer{"capstan-squash", "root squashed", nil}, moosefs, ceph)
+	r.Peers = compare(installed, size, out+"/programs", onlyFlag(programs), "-rtt=200us")
+	return r
+}
+
+func programTable(r results) string {
+	millis := func(s fsbench.Summary) float64 {
+		if s.Rate == 0 {
+			return 0
+		}
+		return 1000 / s.Rate
+	}
+	titles := []string{"milliseconds"}
+	for _, p := range r.Peers {
+		titles = append(titles, p.Title)
+	}
+	table := tableHead(titles...)
+	for _, w := range programs {
+		cells := []string{w.title}
+		for _, p := range r.Peers {
+			cells = append(cells, figureCell(p.Workloads[w.name], millis))
+		}
+		table += tableRow(cells...)
+	}
+	return table
 }
 
 func measureDatasets(size sizes, out string) results {

@@ -1,8 +1,7 @@
 // Package figures measures the figures that the manual publishes, and writes them into its pages.
 //
-//	bench compare ─────┐                  ┌─▶ README.md and its chart
-//	                   ├─▶ peers.json ────┼─▶ docs/performance.md
-//	make fault-times ──┘                  └─▶ docs/reference/guarantees.md
+//	bench compare ───────▶ peers.json ──────▶ README.md, its chart and docs/performance.md
+//	make fault-times ────▶ pauses.json ─────▶ README.md and docs/reference/guarantees.md
 //	bench ranks ─────────▶ ranks.json ──────▶ docs/performance.md and its chart
 //
 // results.go, ranks.go and features.go list what is published, and pages.go the places where it appears.

@@ -63,7 +63,15 @@ func TestComparisonHasRatiosOnlyForCorrectResults(t *testing.T) {
 func TestHeadlineCountsWinsAndLosses(t *testing.T) {
 	wantText(t, headline(example()),
 		"Against MooseFS, Capstan is clearly faster in 1 of 3 workloads and clearly slower in 1.",
-		"with 7.0 % of the CPU time", "pause for 4.1 s")
+		"with 7.0 % of the CPU time")
+	wantText(t, pauseHeadline(example()), "pause for 4.1 s")
+}
+
+func TestProgramsAreListedInMilliseconds(t *testing.T) {
+	r := example()
+	r.Peers[0].Workloads["run-tar"] = fsbench.Summary{Rate: 8}
+	r.Peers[1].Workloads["run-tar"] = fsbench.Summary{Fault: "error"}
+	wantText(t, programTable(r), "| Capstan | MooseFS |\n", " | 125 | error |\n")
 }
 
 func TestConditionsNameMissingPeersAndNoise(t *testing.T) {

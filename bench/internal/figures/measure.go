@@ -30,7 +30,8 @@ func (p peer) isRival() bool { return p.versionCommand != nil }
 var (
 	capstan = peer{"capstan", "Capstan", nil}
 	ceph    = peer{"ceph", "CephFS", []string{"ceph-mds", "--version"}}
-	peers   = []peer{capstan, {"capstan-tls", "Capstan, TLS", nil}, {"moosefs", "MooseFS", []string{"mfsmaster", "-v"}}, ceph}
+	moosefs = peer{"moosefs", "MooseFS", []string{"mfsmaster", "-v"}}
+	peers   = []peer{{"capstan-tls", "Capstan", nil}, {"capstan", "without TLS", nil}, moosefs, ceph}
 )
 
 // begin returns empty results, and those of the peers that can run here.
@@ -47,10 +48,14 @@ func begin(size sizes, wanted ...peer) (r results, installed []peer) {
 	return r, installed
 }
 
-// measurePeers runs the comparison and then the faults, so that neither disturbs the other.
 func measurePeers(size sizes, out string) results {
 	r, installed := begin(size, peers...)
 	r.Peers = compare(installed, size, out, onlyFlag(workloads))
+	return r
+}
+
+func measurePauses(size sizes, _ string) results {
+	r, _ := begin(size)
 	r.Pauses = rig.Get(parsePauses(faultTimes(size.Trials)))
 	return r
 }

@@ -18,6 +18,11 @@ var parts = []part{
 	{"peers", measurePeers, peerSections, "docs/performance.svg", func(r results) string {
 		return chart(r, workloadsWhere(func(w workload) bool { return w.charted }))
 	}},
+	featurePart("programs", measurePrograms, programTable),
+	{name: "pauses", measure: measurePauses, sections: []section{
+		{"README.md", "pause", pauseHeadline},
+		{"docs/reference/guarantees.md", "pauses", pauseTable},
+	}},
 	{"ranks", measureRanks, rankSections, "docs/ranks.svg", rankChart},
 	{name: "jobs", measure: measureJobs, sections: []section{{"docs/performance.md", "short jobs", shortRankTable}}},
 	{name: "reads", measure: measureReads, sections: []section{{"docs/performance.md", "read storms", readRankTable}}},
@@ -37,7 +42,6 @@ type section struct {
 
 var peerSections = []section{
 	{"README.md", "headline", headline},
-	{"docs/reference/guarantees.md", "pauses", pauseTable},
 	{"docs/performance.md", "conditions", conditions},
 	{"docs/performance.md", "rates", func(r results) string { return comparison(r, workloads, rate) }},
 	{"docs/performance.md", "cpu", func(r results) string { return comparison(r, workloads, cpuMicros) }},

@@ -12,7 +12,7 @@ type results struct {
 	Date    string
 	Machine machine
 	Sizes   sizes
-	Peers   []peerResults // Capstan without TLS is the first
+	Peers   []peerResults // ratios are those of the first
 	Missing []string      // titles of the peers that are not installed
 	Pauses  map[string]pause
 	Ranks   []ranks.Result

@@ -153,6 +153,10 @@ func headline(r results) string {
 			text += fmt.Sprintf("  It writes a 4 KiB file with %s %% of the CPU time, counting client and servers.\n", number(100*cpu, 2))
 		}
 	}
-	return text + fmt.Sprintf("- When a server stops answering, applications pause for %.1f s and then continue.\n",
+	return text
+}
+
+func pauseHeadline(r results) string {
+	return fmt.Sprintf("When a server stops answering, applications pause for %.1f s and then continue.\n",
 		r.Pauses[serverLoss].MedianSeconds)
 }

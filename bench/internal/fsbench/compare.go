@@ -18,6 +18,9 @@ import (
 // manyOSDs is the size of a cluster with a 4+2 pool or with emulated disks.
 const manyOSDs = 8
 
+// ordinaryUser runs the workloads. It needs no entry in /etc/passwd.
+const ordinaryUser = 60001
+
 // comparison has the conditions, which are the same for all peers.
 type comparison struct {
 	config
@@ -116,10 +119,11 @@ func (c *comparison) round(i int, p rig.Peer) {
 
 // runOn appends one round's results to a file.
 func (c *comparison) runOn(p rig.Peer, cold, results string) {
-	rig.Must(os.Mkdir(p.Dir+"/mnt-a/x", 0o755))
+	rig.Must(errors.Join(os.Mkdir(p.Dir+"/mnt-a/x", 0o755), os.Chmod(p.Dir+"/mnt-a/x", 0o777)))
 	cmd := rig.Command(rig.Self, "fsbench", "-a", p.Dir+"/mnt-a/x", "-b", p.Dir+"/mnt-b/x", "-only", c.only,
 		fmt.Sprint("-procs=", c.workers), fmt.Sprint("-n=", c.count), fmt.Sprint("-big=", c.bigMiB), fmt.Sprint("-cap=", c.limit),
 		"-cold", cold, "-settle", shellCommand(p.Script, "settle", p.Dir),
+		"-drain", shellCommand(p.Script, "drain", p.Dir), fmt.Sprint("-user=", ordinaryUser),
 		"-cpuacct", c.cpuFile, fmt.Sprint("-kthreads=", c.encrypts()),
 		"-tree", c.source+"/net,"+c.source+"/crypto",
 		"-python", rig.Source()+"/python", "-pidfile", p.Dir+"/pids/mnt-b")

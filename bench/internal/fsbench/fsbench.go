@@ -33,6 +33,8 @@ type config struct {
 	kernelThreads bool
 	pythonDir     string
 	pidFile       string
+	drainCommand  string
+	user          int
 }
 
 // declareSizes declares the flags that fsbench and compare share.
@@ -41,7 +43,7 @@ func (c *config) declareSizes(flags *flag.FlagSet) {
 	flags.IntVar(&c.count, "n", 300, "files per worker, or in a dataset of 4 KiB samples")
 	flags.IntVar(&c.bigMiB, "big", 128, "size of the large files in `MiB`")
 	flags.DurationVar(&c.limit, "cap", 2*time.Second, "time limit of each workload")
-	flags.StringVar(&c.only, "only", "*", "comma-separated `patterns` of workload names; a leading * leaves out dataset-* and stored-*")
+	flags.StringVar(&c.only, "only", "*", "comma-separated `patterns` of workload names; a leading * leaves out dataset-*, stored-* and run-*")
 }
 
 // Run is the sub-command fsbench.
@@ -66,11 +68,16 @@ func dispatch(args []string, out io.Writer) error {
 	flags.StringVar(&c.settleCommand, "settle", "", "shell `command` that prints the bytes used at rest; enables the stored workloads")
 	flags.StringVar(&c.pythonDir, "python", "", "`directory` of the Python package; with -pidfile it enables the dataset workloads")
 	flags.StringVar(&c.pidFile, "pidfile", "", "`file` with the process id of the second mount")
+	flags.StringVar(&c.drainCommand, "drain", "", "shell `command` that ends deferred work; it runs before each workload")
+	flags.IntVar(&c.user, "user", 0, "run the workloads with this user and group `id`, and only the shell commands as root")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if c.dirA == "" || flags.NArg() > 0 || min(c.workers, c.count, c.bigMiB) < 1 || c.limit <= 0 {
 		return errors.New("need -a DIR, positive sizes and no further arguments; see -help")
+	}
+	if err := becomeUser(c.user); err != nil {
+		return err
 	}
 	debug.SetGCPercent(400) // keep our own collector out of the measurements
 	return run(c, out)
@@ -86,7 +93,7 @@ func run(c config, out io.Writer) (err error) {
 	if b.a, err = os.MkdirTemp(c.dirA, "fsbench."); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(b.a)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(b.a), b.removeInputs()) }()
 	b.b = b.a
 	if c.dirB != "" {
 		b.b = filepath.Join(c.dirB, filepath.Base(b.a))

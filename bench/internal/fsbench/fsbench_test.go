@@ -41,6 +41,23 @@ func TestEveryWorkloadPassesOnALocalDirectory(t *testing.T) {
 	}
 }
 
+func TestProgramsRunAfterDeferredWorkHasEnded(t *testing.T) {
+	dir, drains := t.TempDir(), tempFile(t, "")
+	var out bytes.Buffer
+	err := dispatch([]string{"-a", dir, "-cap=1ns", "-cold=true", "-tree=.", "-drain=echo >>" + shellCommand(drains),
+		"-only=run-tar,run-git-*"}, &out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := loadPeer("local=" + tempFile(t, out.String()))
+	if err != nil || len(p.runs) != 3 || p.failures() != "" || p.runs["run-tar"][0].Rate == 0 {
+		t.Errorf("%v\n%s", err, &out)
+	}
+	if lines, err := os.ReadFile(drains); err != nil || len(lines) != 3 {
+		t.Errorf("three workloads were preceded by %d drains: %v", len(lines), err)
+	}
+}
+
 func TestStoredDataIsCountedAndVerified(t *testing.T) {
 	dir := t.TempDir()
 	twoCopies := "find " + shellCommand(dir) + ` -type f -exec cat {} {} \; | wc -c`

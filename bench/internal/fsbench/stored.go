@@ -23,7 +23,7 @@ func (b *bench) part(data []byte, file int) []byte {
 
 // settle waits until all data has its final form, and returns the bytes that the servers use.
 func (b *bench) settle() (int64, error) {
-	out, err := output("sh", "-c", b.settleCommand)
+	out, err := b.asRoot(b.settleCommand)
 	if err != nil {
 		return 0, fmt.Errorf("settle command: %w", err)
 	}

@@ -20,6 +20,7 @@ type bench struct {
 	seqBytes           int64
 	randBytes          int64
 	text               []byte
+	inputs             string // a local directory with those of the programs
 }
 
 // requirement is a set of things that a workload needs from the command line.
@@ -31,9 +32,10 @@ const (
 	sourceTree
 	python
 	atRest
+	programs
 
 	// onRequest workloads take long and do not suit every peer, so a pattern that begins with * omits them.
-	onRequest = python | atRest
+	onRequest = python | atRest | programs
 )
 
 type workload struct {
@@ -93,6 +95,12 @@ var workloads = []workload{
 	{"fcntl-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("fcntl") }},
 	{"flock-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("flock") }},
 	{"sqlite-select", python, "", (*bench).sqliteSelect},
+	{"run-tar", programs | sourceTree, "", unpackTar.run},
+	{"run-rsync", programs | sourceTree, "", copyWithRsync.run},
+	{"run-git-clone", programs | sourceTree, "", gitClone.run},
+	{"run-git-status", programs | sourceTree | cold, "run-git-clone", gitStatus.run},
+	{"run-imports", programs | sourceTree | cold, "", pythonImports.run},
+	{"run-c-build", programs | sourceTree | cold, "", buildC.run},
 	{"dataset-4k-package", python, "", epoch{method: "package", size: smallBlock}.run},
 	{"dataset-4k-threads", python, "", epoch{method: "threads", size: smallBlock}.run},
 	{"dataset-4k-plain", python, "", epoch{method: "plain", size: smallBlock}.run},
@@ -147,8 +155,8 @@ func (b *bench) execute(w workload) (result, error) {
 			return result{}, fmt.Errorf("%s: %w", w.after, err)
 		}
 	}
-	if w.needs&cold != 0 {
-		if err := b.remount(); err != nil {
+	if w.needs&programs == 0 { // those first prepare their files
+		if err := b.calmDown(w.needs&cold != 0); err != nil {
 			return result{}, err
 		}
 	}
@@ -160,7 +168,7 @@ func (b *bench) execute(w workload) (result, error) {
 }
 
 func (b *bench) remount() error {
-	if _, err := output("sh", "-c", b.coldCommand); err != nil {
+	if _, err := b.asRoot(b.coldCommand); err != nil {
 		return fmt.Errorf("cold command: %w", err)
 	}
 	return waitFor(b.a)
@@ -168,7 +176,11 @@ func (b *bench) remount() error {
 
 // output runs a command. An error includes its standard error.
 func output(name string, args ...string) ([]byte, error) {
-	out, err := exec.Command(name, args...).Output()
+	return outputOf(exec.Command(name, args...))
+}
+
+func outputOf(cmd *exec.Cmd) ([]byte, error) {
+	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return nil, fmt.Errorf("%w: %s", err, exit.Stderr)
 	}

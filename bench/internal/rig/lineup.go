@@ -18,8 +18,8 @@ import (
 const inNamespace = "COMPARE_IN_NETNS"
 
 // namedPeers begin with the name of their script. Any other peer is a build of Capstan.
-var namedPeers = []string{"capstan", "capstan-tls", "capstan-encrypted", "capstan-ec", "capstan-zstd", "capstan-ec-zstd",
-	"ceph", "ceph-ec", "ceph-zstd", "moosefs", "loopback", "local"}
+var namedPeers = []string{"capstan", "capstan-tls", "capstan-pod", "capstan-squash", "capstan-encrypted", "capstan-ec",
+	"capstan-zstd", "capstan-ec-zstd", "ceph", "ceph-ec", "ceph-zstd", "moosefs", "loopback", "local"}
 
 func scriptOf(peer string) string {
 	if !slices.Contains(namedPeers, peer) {
@@ -41,7 +41,9 @@ type Lineup struct {
 func SetupLineup(defaultPeers string) Lineup {
 	list := flag.String("peers", defaultPeers, `what to measure; ratios are the first divided by each other
   capstan, capstan-tls      the working tree, open or with dev up --secure
-  capstan-encrypted         the same with TLS and encryption at rest
+  capstan-pod               with TLS, a volume's key and the options of the CSI driver's mounts
+  capstan-squash            with TLS and a key that squashes root
+  capstan-encrypted         with TLS and encryption at rest
   capstan-ec, capstan-zstd  the same with a 4+2 or a compressed pool; capstan-ec-zstd has both
   ceph, moosefs, loopback   see bench/peers
   ceph-ec, ceph-zstd        Ceph with a 4+2 or a compressed pool

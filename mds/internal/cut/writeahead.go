@@ -42,6 +42,19 @@ func (w *WriteAhead) Run() {
 	}
 }
 
+// Hurry begins to store all dirty dirfrags, resting or not, and counts them.
+func (w *WriteAhead) Hurry() (dirty int) {
+	if w.pass == nil {
+		w.beginPass(w.Log.End())
+	}
+	for _, d := range w.Cache.DirtyDirs() {
+		if d.Dirty() {
+			dirty++
+		}
+	}
+	return dirty
+}
+
 func (w *WriteAhead) beginPass(since journal.Pos) {
 	resting := func(d *cache.Dir) bool { return d.Dirty() && d.LastChange() <= since && !w.Log.Full() }
 	w.pass = each(w.Env, slices.Clone(w.Cache.DirtyDirs()), restingFlushes, resting, func(d *cache.Dir) bool {
