@@ -3,8 +3,6 @@ package faults
 import (
 	"fmt"
 	"time"
-
-	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
 // checkers are applications on both clients that verify what they read.
@@ -24,7 +22,7 @@ func startCheckers(c *cluster, seed uint64) *checkers {
 		dir := fmt.Sprint("dir", i)
 		must(c.t, first.mkdir(dir))
 		must(c.t, first.put(dir+"/anchor", nil)) // an empty directory stays on its rank
-		must(c.t, first.do(sys.Call{Verb: sys.Setxattr, Path: dir, To: "ceph.dir.pin", Data: fmt.Append(nil, i%c.Ranks)}))
+		c.Pin(first.Client, dir, i%c.Ranks)
 	}
 	k.counters = []*lockedCounter{newLockedCounter(first, "dir0/flock", flock), newLockedCounter(first, "dir1/fcntl", fcntlLock)}
 	k.registers = []*register{newRegister(first, "dir1/overwritten", overwrite), newRegister(first, "dir0/replaced", replace)}

@@ -49,7 +49,7 @@ func newChain(c *client) *chain {
 func startChain(cl *cluster, w *workload) *chain {
 	c := cl.clients[0]
 	ch := newChain(c)
-	must(c.t, c.do(sys.Call{Verb: sys.Setxattr, Path: "chain/far", To: "ceph.dir.pin", Data: fmt.Append(nil, cl.Ranks-1)}))
+	cl.Pin(c.Client, "chain/far", cl.Ranks-1)
 	for i, writer := range cl.clients {
 		w.add("chain", writer, ch.writer(writer, uint64(i)))
 	}

@@ -67,7 +67,7 @@ func (t *trial) prepare() {
 	t.visited = t.startAgent(t.writer.host)
 	t.other = t.startAgent(t.Cluster.Clients[0])
 	t.must(t.other.Mkdir(t.dir))
-	t.must(t.other.Setxattr(t.dir, "ceph.dir.pin", []byte("0")))
+	t.Cluster.Pin(t.other.host, t.dir, 0)
 	t.must(t.other.Mkdir(t.dir + "/filler"))
 	var err error
 	t.files, err = witness.Write(t.visited, t.writer, t.dir)

@@ -73,9 +73,24 @@ func New(t *testing.T, o Options) *Cluster {
 	}
 	if o.Squashed {
 		c.squashed = true
-		c.Admin.Must(fmt.Sprintf("capstan mount --log $PWD/log $PWD/mnt && chown %d:%[1]d mnt && capstan umount $PWD/mnt", wire.Nobody))
+		c.onAdminsMount(fmt.Sprintf("chown %d:%[1]d mnt", wire.Nobody))
 	}
 	return c
+}
+
+func (c *Cluster) onAdminsMount(command string) {
+	c.Admin.Must("capstan mount -o _netdev --log $PWD/log $PWD/mnt && " + command + " && capstan umount $PWD/mnt")
+}
+
+// Pin pins a directory through a client, unless its key may not.
+func (c *Cluster) Pin(through *Client, dir string, rank int) {
+	c.t.Helper()
+	command := fmt.Sprintf("setfattr -n ceph.dir.pin -v %d mnt/%s", rank, dir)
+	if c.squashed {
+		c.onAdminsMount(command)
+	} else {
+		through.Must(command)
+	}
 }
 
 // AddServer joins and starts a server. AwaitHealthy expects three.
