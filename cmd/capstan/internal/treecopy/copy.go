@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"path"
 	"sync"
 	"sync/atomic"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
+	"github.com/capstan-fs/capstan/internal/base/fnmatch"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
@@ -34,7 +34,7 @@ type Copy struct {
 
 	Jobs       int      // entries that are handled at a time
 	Verify     bool     // read both trees again at the end, and compare them
-	SkipXattrs []string // patterns of path.Match; they also apply to ACLs, quotas, layouts and flags
+	SkipXattrs []string // patterns of find(1); they also apply to ACLs, quotas, layouts and flags
 	Exclude    []string // patterns of entries that are neither copied nor deleted
 	Delete     bool     // remove the entries, quotas, layouts and flags that the source lacks
 	Update     *Update  // needs Delete
@@ -119,7 +119,7 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 		return nil, fmt.Errorf("the number of jobs is %d, and must be from 1 to %d", c.Jobs, MaxJobs)
 	}
 	for _, pattern := range c.SkipXattrs {
-		if _, err := path.Match(pattern, ""); err != nil {
+		if _, err := fnmatch.Compile(pattern); err != nil {
 			return nil, fmt.Errorf("xattr pattern %q: %w", pattern, err)
 		}
 	}
@@ -199,7 +199,7 @@ func (r *run) skips(xattr string) bool { return matchesAny(r.SkipXattrs, xattr) 
 
 func matchesAny(patterns []string, xattr string) bool {
 	for _, pattern := range patterns {
-		if match, _ := path.Match(pattern, xattr); match { // Run has checked the patterns
+		if match, _ := fnmatch.Match(pattern, xattr); match { // Run has checked the patterns
 			return true
 		}
 	}

@@ -3,7 +3,6 @@ package treestat
 import (
 	"context"
 	"fmt"
-	"path"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/fnmatch"
 	"github.com/capstan-fs/capstan/internal/base/treewalk"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 )
@@ -48,14 +48,18 @@ type Find struct {
 	stop    context.CancelCauseFunc
 	skipped atomic.Uint64
 
+	pattern fnmatch.Pattern // of Name
+
 	mu    sync.Mutex
 	links otherNames
 }
 
-func (f *Find) check() error {
-	f.Name = strings.ReplaceAll(f.Name, "[!", "[^")
-	if _, err := path.Match(f.Name, ""); err != nil || strings.Contains(f.Name, "/") {
+func (f *Find) check() (err error) {
+	if strings.Contains(f.Name, "/") {
 		return fmt.Errorf("%q is no pattern for a name: write one like '*.log', without a slash", f.Name)
+	}
+	if f.pattern, err = fnmatch.Compile(f.Name); err != nil {
+		return fmt.Errorf("%q is no pattern for a name: %w", f.Name, err)
 	}
 	if strings.Trim(f.Types, "fdlpscb,") != "" {
 		return fmt.Errorf("%q is no type: write f, d, l, p, s, c or b", f.Types)
@@ -144,10 +148,7 @@ func (f *Find) hasType(kind uint32) bool {
 	return (f.Types == "" || strings.Contains(f.Types, kinds[kind])) && (f.MinSize == 0 || kind == unix.S_IFREG)
 }
 
-func (f *Find) hasName(name string) bool {
-	matches, _ := path.Match(f.Name, name) // check has seen the pattern
-	return matches || f.Name == ""
-}
+func (f *Find) hasName(name string) bool { return f.Name == "" || f.pattern.Matches(name) }
 
 func (f *Find) offer(path, name string, st *unix.Stat_t) {
 	kind := st.Mode & unix.S_IFMT
