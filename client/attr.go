@@ -230,13 +230,25 @@ func (c *Client) Accessed(ino wire.Ino, strict bool) {
 }
 
 // Statfs is the size of the file system, or of the quota that applies to the root of the mount.
-func (c *Client) Statfs(k *Caller) (wire.Statfs, error) {
+func (c *Client) Statfs(k *Caller) (wire.Statfs, error) { return c.StatfsAt(k, 0) }
+
+// StatfsAt is Statfs with the quotas that apply to an inode. One that is not cached, or lies in a snapshot,
+// counts as the root.
+func (c *Client) StatfsAt(k *Caller, ino wire.Ino) (wire.Statfs, error) {
 	o := c.env.Begin(k)
 	defer o.End()
 	st, err := c.requests.Statfs(o)
-	if err == nil {
-		err = c.quotas.Limit(o, &st)
+	if err != nil {
+		return st, err
 	}
+	in := c.inodes.Lock(o, ino)
+	if in == nil || in.Quota.Unlinked() {
+		in = c.inodes.Root
+		in.Lock(o)
+	}
+	in.Ref()
+	defer in.Unref()
+	err = c.quotas.Limit(o, in, &st)
 	return st, err
 }
 

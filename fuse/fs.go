@@ -441,6 +441,9 @@ func (fs *fileSystem) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse
 	if st := fs.beforeOpen(in); !st.Ok() {
 		return st
 	}
+	if fs.barsIndexer(&in.InHeader) {
+		return fuse.EACCES
+	}
 	k := fs.caller(&in.InHeader)
 	f, err := fs.c.Open(&k, fs.ino(in.NodeId), 0, false)
 	if err != nil {
@@ -509,7 +512,7 @@ func (fs *fileSystem) StatFs(cancel <-chan struct{}, h *fuse.InHeader, out *fuse
 	}
 	fs.beforeStatfs(h)
 	k := fs.caller(h)
-	s, err := fs.c.Statfs(&k)
+	s, err := fs.c.StatfsAt(&k, fs.ino(h.NodeId))
 	if err != nil {
 		return status(err)
 	}

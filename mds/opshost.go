@@ -55,7 +55,7 @@ func (r *Rank) initQuotas() {
 	summary := func(in *cache.Inode) string { return quota.Summary(in, r.replicas.Ancestors.Path(in)) }
 	r.ops.AddVxattr(wire.QuotaDirXattr, ops.Vxattr{Get: summary})
 	r.requests.Register(wire.OpQuota, r.quotas)
-	for _, name := range []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr} {
+	for _, name := range quota.LimitXattrs {
 		get := func(in *cache.Inode) string { return string(quota.Xattr(in, name)) }
 		r.ops.AddVxattr(name, ops.Vxattr{Get: get, Set: r.quotas.SetXattr()})
 	}

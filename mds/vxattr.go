@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,6 +29,8 @@ var vxattrs = [...]struct{ name, says, page string }{
 	{"ceph.dir.audit", "1, 0 or inherited; only `capstan audit` may set it", "recovery"},
 	{wire.QuotaBytesXattr, "limit on rbytes + rxattrbytes, with an optional unit such as G; 0 removes it", "quotas"},
 	{wire.QuotaFilesXattr, "limit on rentries + rlinks; 0 removes it", "quotas"},
+	{dirquota.SoftBytesXattr, "a lower limit that may be exceeded for the grace period; needs max_bytes", "quotas"},
+	{dirquota.SoftFilesXattr, "the same for files; needs max_files", "quotas"},
 }
 
 // WriteVxattrs writes the table of docs/reference/vxattrs.md.

@@ -263,6 +263,8 @@ type SnapSettings struct {
 	GraceSec uint64       // 0: its tree was not counted by owner
 	Owners   []OwnerQuota // in their order
 	Digest   uint64       // of all that; 0 if it had none of it
+
+	SoftLimits QuotaAmount `wire:"optional,6"` // Digest covers them too
 }
 
 // Messages by which rank 0 leads the other ranks through a change of the snapshot table.

@@ -1,12 +1,12 @@
 package quota
 
 import (
-	"fmt"
 	"slices"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -34,12 +34,15 @@ func (q *Quotas) Effective(o *op.Op, in *inode.Inode) ([]userxattr.Limit, error)
 		if len(limits) == 0 {
 			continue
 		}
-		path, err := q.pathOf(o, r.ino)
+		dir, err := q.summaryOf(o, r.ino)
 		if err != nil {
 			return nil, err
 		}
 		for _, limit := range limits {
-			limit.Path = path
+			limit.Path = dir.Path
+			if limit.Kind == userxattr.OfDirectory && !dir.Soft.IsZero() {
+				limit.Bytes, limit.Files = dir.Amounts()
+			}
 			list = append(list, limit)
 		}
 	}
@@ -84,15 +87,13 @@ func limitsIn(m *wire.QuotaReply) (list []userxattr.Limit) {
 	return list
 }
 
-// pathOf returns "" for a directory that the key does not reach.
-func (q *Quotas) pathOf(o *op.Op, dir wire.Ino) (path string, _ error) {
+// summaryOf returns zeros for a directory that the key does not reach.
+func (q *Quotas) summaryOf(o *op.Op, dir wire.Ino) (none dirquota.Summary, _ error) {
 	m, err := q.Requests.Ask(o, &wire.Request{Op: wire.OpGetvxattr, Ino: dir, Xname: wire.QuotaDirXattr})
 	if noQuota(err) || err == syscall.ENODATA {
-		return "", nil
+		return none, nil
 	} else if err != nil {
-		return "", err
+		return none, err
 	}
-	var number uint64
-	_, err = fmt.Sscanf(string(m.Value), "%d %d %d %d %q", &number, &number, &number, &number, &path)
-	return path, err
+	return dirquota.Parse(string(m.Value))
 }

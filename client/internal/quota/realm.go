@@ -235,11 +235,10 @@ func (q *Quotas) Usage(o *op.Op, dir wire.Ino) (limit, used wire.QuotaAmount, er
 	return m.Limit, m.Used, nil
 }
 
-// Limit fits st to the quotas of the mount's root. The innermost one gives size and usage, and the
+// Limit fits st to the quotas above in, which is locked. The innermost one gives size and usage, and the
 // tightest one what is available.
-func (q *Quotas) Limit(o *op.Op, st *wire.Statfs) error {
-	q.Inodes.Root.Lock(o)
-	limited, err := q.of(o, q.Inodes.Root, scope{})
+func (q *Quotas) Limit(o *op.Op, in *inode.Inode, st *wire.Statfs) error {
+	limited, err := q.of(o, in, scope{})
 	for _, r := range slices.Backward(limited) {
 		limit, used, err := q.Usage(o, r.ino)
 		if noQuota(err) {

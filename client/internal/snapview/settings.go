@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/layoutxattr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -34,6 +35,10 @@ func setting(n *node, name string) string {
 		return fmt.Sprint(s.Limits.Bytes)
 	case name == wire.QuotaFilesXattr && !s.Limits.IsZero():
 		return fmt.Sprint(s.Limits.Files)
+	case name == dirquota.SoftBytesXattr && !s.SoftLimits.IsZero():
+		return fmt.Sprint(s.SoftLimits.Bytes)
+	case name == dirquota.SoftFilesXattr && !s.SoftLimits.IsZero():
+		return fmt.Sprint(s.SoftLimits.Files)
 	case name == wire.QuotaAccountingXattr && s.GraceSec != 0:
 		return "1"
 	case name == wire.QuotaGraceXattr && s.GraceSec != 0:

@@ -55,11 +55,11 @@ func number(status []byte, name string) uint32 {
 // IDs returns the ids with which a thread uses files now. The safe answer is the invalid id, -1.
 func IDs(thread uint32) (uid, gid uint32) { return perm.HostIDs(thread) }
 
-// Runs reports whether a thread belongs to a program of that name. The safe answer is false, since the
+// Runs reports whether a thread belongs to a program of one of these names. The safe answer is false, since the
 // mount only does extra work for such programs.
-func Runs(thread uint32, program string) bool {
+func Runs(thread uint32, programs ...string) bool {
 	name, err := os.ReadFile(dirOf(thread) + "/comm")
-	return err == nil && string(name) == program+"\n"
+	return err == nil && slices.Contains(programs, strings.TrimSuffix(string(name), "\n"))
 }
 
 // MayHaveArgument reports whether an argument of a thread's program matches. The safe answer is true.

@@ -8,12 +8,14 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // Quota is all limits that were set on a directory.
 type Quota struct {
 	Bytes, Files uint64
+	Soft         wire.QuotaAmount  // each needs the limit above
 	GraceSec     uint64            // 0: its tree is not counted by owner
 	Owners       []wire.OwnerQuota // in their order, without usage
 }
@@ -29,7 +31,8 @@ func (q Quota) IsZero() bool { return q.Equal(Quota{}) }
 
 // Equal compares all limits.
 func (q Quota) Equal(other Quota) bool {
-	return q.Bytes == other.Bytes && q.Files == other.Files && q.GraceSec == other.GraceSec && slices.Equal(q.Owners, other.Owners)
+	return q.Bytes == other.Bytes && q.Files == other.Files && q.Soft == other.Soft &&
+		q.GraceSec == other.GraceSec && slices.Equal(q.Owners, other.Owners)
 }
 
 // Lifted has no limits, but goes on counting.
@@ -38,6 +41,7 @@ func (q Quota) Lifted() Quota { return Quota{GraceSec: q.GraceSec} }
 // Or fills in the parts that q lacks.
 func (q Quota) Or(other Quota) Quota {
 	q.Bytes, q.Files = cmp.Or(q.Bytes, other.Bytes), cmp.Or(q.Files, other.Files)
+	q.Soft.Bytes, q.Soft.Files = cmp.Or(q.Soft.Bytes, other.Soft.Bytes), cmp.Or(q.Soft.Files, other.Soft.Files)
 	q.GraceSec = cmp.Or(q.GraceSec, other.GraceSec)
 	if len(q.Owners) == 0 {
 		q.Owners = other.Owners
@@ -54,6 +58,12 @@ func ReadQuota(dir Inode, skip Skip) (q Quota, err error) {
 		return n
 	}
 	q.Bytes, q.Files = read(wire.QuotaBytesXattr), read(wire.QuotaFilesXattr)
+	if q.Bytes != 0 {
+		q.Soft.Bytes = read(dirquota.SoftBytesXattr)
+	}
+	if q.Files != 0 {
+		q.Soft.Files = read(dirquota.SoftFilesXattr)
+	}
 	if !skip(wire.QuotaAccountingXattr) {
 		q.GraceSec = read(wire.QuotaGraceXattr)
 	}
@@ -105,6 +115,8 @@ func (q Quota) Replace(dir Inode, have Quota) (err error) {
 	}
 	set(wire.QuotaBytesXattr, q.Bytes, have.Bytes)
 	set(wire.QuotaFilesXattr, q.Files, have.Files)
+	set(dirquota.SoftBytesXattr, q.Soft.Bytes, have.Soft.Bytes)
+	set(dirquota.SoftFilesXattr, q.Soft.Files, have.Soft.Files)
 	if q.GraceSec == 0 {
 		set(wire.QuotaAccountingXattr, 0, have.GraceSec)
 		return err

@@ -101,3 +101,25 @@ func DurationWithUnit(s string) (time.Duration, error) {
 	}
 	return d, nil
 }
+
+// Interval writes a time as people type it: 7d, 1h30m, 500ms. Duration reads that.
+func Interval(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d < time.Minute {
+		return d.String()
+	}
+	text := ""
+	for _, unit := range []struct {
+		length time.Duration
+		name   string
+	}{{day, "d"}, {time.Hour, "h"}, {time.Minute, "m"}} {
+		if d >= unit.length {
+			text += strconv.FormatInt(int64(d/unit.length), 10) + unit.name
+			d %= unit.length
+		}
+	}
+	if d > 0 {
+		text += d.String()
+	}
+	return text
+}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -109,7 +110,8 @@ func (p *peer) maySet(xattr string) bool {
 	wholeTree := p.id.Path == "" && !p.id.RootSquash && !p.id.ReadOnly
 	switch xattr {
 	case "ceph.dir.pin", "ceph.dir.pin.distributed", "ceph.dir.pin.random", "ceph.dir.pin.shared",
-		wire.QuotaBytesXattr, wire.QuotaFilesXattr, wire.QuotaAccountingXattr, wire.QuotaGraceXattr, wire.QuotaLimitsXattr:
+		wire.QuotaBytesXattr, wire.QuotaFilesXattr, wire.QuotaAccountingXattr, wire.QuotaGraceXattr, wire.QuotaLimitsXattr,
+		dirquota.SoftBytesXattr, dirquota.SoftFilesXattr:
 		return wholeTree
 	}
 	if strings.HasPrefix(xattr, wire.DirLayoutXattr) || strings.HasPrefix(xattr, wire.FileLayoutXattr) {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -13,10 +14,40 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// LimitXattrs are those of a directory's own quota.
+var LimitXattrs = []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr, dirquota.SoftBytesXattr, dirquota.SoftFilesXattr}
+
+func limitsBytes(xattr string) bool {
+	return xattr == wire.QuotaBytesXattr || xattr == dirquota.SoftBytesXattr
+}
+
+func isSoft(xattr string) bool {
+	return xattr == dirquota.SoftBytesXattr || xattr == dirquota.SoftFilesXattr
+}
+
+// limitsOf returns the hard or the soft limits, whichever the xattr is one of.
+func limitsOf(dir *record.Inode, xattr string) wire.QuotaAmount {
+	if soft, _ := dir.SoftLimits(); isSoft(xattr) {
+		return soft
+	}
+	return dir.Limits()
+}
+
+// store is the reverse of limitsOf. A new soft limit gets a new grace period.
+func store(dir *record.Inode, xattr string, limit wire.QuotaAmount) {
+	if !isSoft(xattr) {
+		dir.SetLimits(limit)
+		return
+	}
+	_, since := dir.SoftLimits()
+	*field(&since, xattr) = 0
+	dir.SetSoftLimits(limit, since)
+}
+
 // parseLimit reads a size or a count.
 func parseLimit(xattr string, value []byte) (uint64, bool) {
 	parse := units.Count
-	if xattr == wire.QuotaBytesXattr {
+	if limitsBytes(xattr) {
 		parse = units.Bytes
 	}
 	n, err := parse(strings.TrimRight(string(value), "\x00 \t\r\n"))
@@ -24,7 +55,7 @@ func parseLimit(xattr string, value []byte) (uint64, bool) {
 }
 
 func field(limit *wire.QuotaAmount, xattr string) *uint64 {
-	if xattr == wire.QuotaBytesXattr {
+	if limitsBytes(xattr) {
 		return &limit.Bytes
 	}
 	return &limit.Files
@@ -32,7 +63,7 @@ func field(limit *wire.QuotaAmount, xattr string) *uint64 {
 
 // Xattr returns the value of a quota xattr, or nil if the directory has no quota.
 func Xattr(dir *cache.Inode, xattr string) []byte {
-	limit := dir.Rec.Limits()
+	limit := limitsOf(&dir.Rec, xattr)
 	if limit.IsZero() {
 		return nil
 	}
@@ -55,13 +86,13 @@ func planLimit(q *request.Request) (e errno.Code) {
 
 func (s *Service) applyLimit(q *request.Request) errno.Code {
 	q.DependOn(&q.In.Stamp)
-	limit := q.In.Rec.Limits()
+	limit, hard := limitsOf(&q.In.Rec, q.Xname), q.In.Rec.Limits()
 	part := field(&limit, q.Xname)
 	n, valid := parseLimit(q.Xname, q.Xval)
 	switch {
 	case q.Op == wire.OpRmxattr:
 		n = 0
-	case !valid:
+	case !valid, isSoft(q.Xname) && n != 0 && *field(&hard, q.Xname) == 0:
 		return errno.EINVAL
 	case q.OpenFlags&record.XattrCreate != 0 && *part != 0:
 		return errno.EEXIST
@@ -70,7 +101,7 @@ func (s *Service) applyLimit(q *request.Request) errno.Code {
 	}
 	if *part != n {
 		*part = n
-		s.Stats.Reassign(q.In, func() { q.In.Rec.SetLimits(limit) })
+		s.Stats.Reassign(q.In, func() { store(&q.In.Rec, q.Xname, limit) })
 		entry := s.Updates.Begin()
 		entry.AddInode(q.In)
 		if q.In.Dir().Counts() {

@@ -49,8 +49,8 @@ func (s *Service) applyPolicy(q *request.Request) errno.Code {
 	p := policyOf(&q.In.Rec)
 	s.Env.Work(len(s.accounts))
 	for _, key := range s.sortedAccounts() {
-		if a := s.accounts[key]; key.dir == q.Ino && key.owner != wire.Everyone {
-			if row := p.get(key.owner); row.Hard != a.terms.Hard || row.Soft != a.terms.Soft || p.GraceSec != a.terms.graceSec {
+		if a := s.accounts[key]; key.dir == q.Ino {
+			if t := s.termsOf(q.In, p, key.owner); t.Hard != a.terms.Hard || t.Soft != a.terms.Soft || t.graceSec != a.terms.graceSec {
 				s.recall(a)
 			}
 		}
@@ -101,9 +101,13 @@ func (s *Service) noteGrace(dir *cache.Inode, p *policy, t *terms, need wire.Quo
 		return errno.OK
 	}
 	t.OverSince = since
-	p.put(t.OwnerQuota)
-	if err := p.store(&dir.Rec); err != nil {
-		return s.check(dir, err)
+	if t.Owner == wire.Everyone {
+		dir.Rec.SetSoftLimits(t.Soft, since)
+	} else {
+		p.put(t.OwnerQuota)
+		if err := p.store(&dir.Rec); err != nil {
+			return s.check(dir, err)
+		}
 	}
 	entry := s.Updates.BeginUnstamped()
 	entry.AddDentry(dir.Primary())

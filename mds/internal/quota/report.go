@@ -2,10 +2,10 @@ package quota
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/owners"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
@@ -67,8 +67,9 @@ func candidates(table owners.Table, p *policy, shard int, only []wire.Owner) map
 
 // Summary returns the value of wire.QuotaDirXattr.
 func Summary(dir *cache.Inode, path string) string {
-	used, limit := usage(dir), dir.Rec.Limits()
-	return fmt.Sprintf("%d %d %d %d %q", used.Bytes, used.Files, limit.Bytes, limit.Files, path)
+	s := dirquota.Summary{Used: usage(dir), Hard: dir.Rec.Limits(), Path: path, GraceSec: policyOf(&dir.Rec).GraceSec}
+	s.Soft, s.OverSince = dir.Rec.SoftLimits()
+	return s.String()
 }
 
 // Largest returns the n users with the most bytes in a counted tree, as of the last propagation.

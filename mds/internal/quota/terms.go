@@ -9,17 +9,20 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// terms are the limits and the usage of a quota at one moment. A directory's own has only hard limits.
+// terms are the limits and the usage of a quota at one moment.
 type terms struct {
 	wire.OwnerQuota
 	graceSec, nowSec uint64
 }
 
 func (s *Service) termsOf(dir *cache.Inode, p *policy, o wire.Owner) terms {
+	t := terms{graceSec: p.GraceSec, nowSec: uint64(max(s.Env.Wall.Sec, 1))}
 	if o == wire.Everyone {
-		return terms{OwnerQuota: wire.OwnerQuota{Hard: dir.Rec.Limits(), Used: usage(dir)}}
+		t.OwnerQuota = wire.OwnerQuota{Hard: dir.Rec.Limits(), Used: usage(dir)}
+		t.Soft, t.OverSince = dir.Rec.SoftLimits()
+		return t
 	}
-	t := terms{p.get(o), p.GraceSec, uint64(max(s.Env.Wall.Sec, 1))}
+	t.OwnerQuota = p.get(o)
 	if !t.Hard.Plus(t.Soft).IsZero() {
 		t.Used = amountOf(dir.Dir().UsageOf(uint64(o)))
 	}

@@ -149,11 +149,33 @@ func (v *Inode) Limits() wire.QuotaAmount {
 	return wire.QuotaAmount{Bytes: v.extra.Quota[0], Files: v.extra.Quota[1]}
 }
 
-// SetLimits changes it.
+// SetLimits changes it. A soft limit ends with its hard limit.
 func (v *Inode) SetLimits(limit wire.QuotaAmount) {
+	soft, since := v.SoftLimits()
+	v.setQuota(limit, soft.Under(limit), since.Under(limit))
+}
+
+// SoftLimits returns the soft limits of a directory, and since when each is exceeded, as in wire.OwnerQuota.
+func (v *Inode) SoftLimits() (soft, overSince wire.QuotaAmount) {
+	if v.extra == nil || len(v.extra.Quota) < 6 {
+		return soft, overSince
+	}
+	q := v.extra.Quota
+	return wire.QuotaAmount{Bytes: q[2], Files: q[3]}, wire.QuotaAmount{Bytes: q[4], Files: q[5]}
+}
+
+// SetSoftLimits changes them.
+func (v *Inode) SetSoftLimits(soft, overSince wire.QuotaAmount) {
+	v.setQuota(v.Limits(), soft, overSince)
+}
+
+func (v *Inode) setQuota(hard, soft, overSince wire.QuotaAmount) {
 	v.ensureExtra().Quota = nil
-	if !limit.IsZero() {
-		v.extra.Quota = []uint64{limit.Bytes, limit.Files}
+	if !hard.IsZero() {
+		v.extra.Quota = []uint64{hard.Bytes, hard.Files}
+	}
+	if !hard.IsZero() && !soft.IsZero() {
+		v.extra.Quota = append(v.extra.Quota, soft.Bytes, soft.Files, overSince.Bytes, overSince.Files)
 	}
 	v.dropEmptyExtra()
 }

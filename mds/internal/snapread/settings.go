@@ -24,12 +24,16 @@ func (x *read) addSettings(e *wire.SnapEntry, v *record.Inode) {
 
 func (x *read) settingsOf(dir *record.Inode) *wire.SnapSettings {
 	s := wire.SnapSettings{Limits: dir.Limits()}
+	s.SoftLimits, _ = dir.SoftLimits()
 	if own := dir.Layout(); own.ObjectSize != 0 {
 		s.Layout = own
 	}
 	if dir.IsRealm() || s.Layout.ObjectSize != 0 {
 		digest := fnv.New64a()
 		digest.Write(fmt.Append(nil, s.Layout, s.Limits))
+		if !s.SoftLimits.IsZero() { // other digests stay those of version 0.5.0
+			digest.Write(fmt.Append(nil, s.SoftLimits))
+		}
 		for _, kv := range dir.Xattrs {
 			if strings.HasPrefix(kv.Key, record.AccountingXattr) {
 				digest.Write(kv.Val)
