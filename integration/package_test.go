@@ -79,7 +79,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 	harness.Need(t, "man")
 	relocate := strings.NewReplacer("ExecStart=", "ExecStart="+root, "/var/lib/capstan", state)
 	var command string
-	for _, name := range []string{"capstan-s3", "capstan-mirror@", "capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
+	for _, name := range []string{"capstan-s3", "capstan-purge@", "capstan-mirror@", "capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
 		name += ".service"
 		text, err := os.ReadFile(usr + "/lib/systemd/system/" + name)
 		must(t, err)
@@ -90,7 +90,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 		}
 		_, command, _ = strings.Cut(unit, "ExecStart=")
 		command, _, _ = strings.Cut(command, "\n")
-		words := strings.NewReplacer("%i", "0", "${EVERY}", "5m", " -- ", " ").Replace(command)
+		words := strings.NewReplacer("%i", "0", "${EVERY}", "5m", "${UNUSED}", "30d", " -- ", " ").Replace(command)
 		mustExec(t, "sh", "-c", words+" --help") // its flags exist
 	}
 

@@ -24,11 +24,11 @@ func purgeCmd() *cobra.Command {
 	var unused, on, lists string
 	var patterns, patternFiles []string
 	var direct bool
-	cmd := &cobra.Command{Use: "purge PATH", Short: "List or delete the files that nobody has used lately", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "purge PATH", Short: "List or delete the files that nobody has used lately",
 		Long: `Lists the files and symbolic links below PATH whose access, modification and change times are all
-older than --unused, by the cluster's clock. With --apply it deletes them. Directories stay, and so do
-files that are open on any host or are used meanwhile. Each line has the outcome, last use, owner, size
-and path. The cut-off date and progress go to standard error.`,
+older than --unused, by the cluster's clock. With --apply it deletes them. Files that are open on any
+host or are used meanwhile stay, and so do directories without --empty-dirs. Each line has the outcome,
+last use, owner, size and path. The cut-off date and progress go to standard error.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			age, err := units.DurationWithUnit(unused)
 			switch {
@@ -74,14 +74,15 @@ and path. The cut-off date and progress go to standard error.`,
 	cmd.Flags().StringArrayVar(&patterns, "exclude", nil, "keep the entries that match this `pattern`, as for copy")
 	cmd.Flags().StringArrayVar(&patternFiles, "exclude-from", nil, "read such patterns from this `file`")
 	cmd.Flags().BoolVar(&purge.IncludeVolumes, "include-ro-volumes", false, "also purge directories that are adopted with --ro")
+	cmd.Flags().BoolVar(&purge.EmptyDirs, "empty-dirs", false, "also delete old directories that are or become empty")
 	cmd.Flags().StringVar(&on, "on", "", "list what it will delete at this `time`: a date, or a wait such as 7d")
 	cmd.Flags().StringVar(&lists, "by-owner", "", "write a list for each owner into this new `directory`")
 	cmd.MarkFlagsMutuallyExclusive("on", "apply")
-	cmd.Flags().BoolVar(&direct, "direct", false, "PATH is a path in the file system, not on a mount")
+	cmd.Flags().BoolVar(&direct, "direct", false, directHelp)
 	cmd.Flags().IntVarP(&purge.Jobs, "jobs", "j", 128, "requests in flight")
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
-	return cmd
+	return withPurgeRecord(cmd, &f)
 }
 
 // purgeDay takes a date for its end, so that the list holds whenever the purge runs on that day.

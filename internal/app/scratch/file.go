@@ -39,11 +39,11 @@ type candidate struct {
 func (p *Purge) process(ctx context.Context, file *candidate) {
 	err := p.attempt(ctx, file)
 	if patience(err) == 0 {
-		p.finish(file, err)
+		p.finish(ctx, file, err)
 		return
 	}
 	p.waiting.Go(func() error {
-		p.finish(file, p.retry(ctx, file, err))
+		p.finish(ctx, file, p.retry(ctx, file, err))
 		return nil
 	})
 }
@@ -153,12 +153,14 @@ func (p *Purge) check(c *vfs.Call, file *candidate) error {
 	return nil
 }
 
-func (p *Purge) finish(file *candidate, err error) {
+func (p *Purge) finish(ctx context.Context, file *candidate, err error) {
 	switch {
 	case err == nil:
+		file.dir.State.entryGone()
 		p.report(file, Deleted)
 	case errors.Is(err, errKept), inowalk.Gone(err):
 	case errors.Is(err, syscall.EEXIST):
+		file.dir.State.entryGone()
 		p.report(file, Unused)
 	case errors.Is(err, syscall.EBUSY):
 		p.report(file, Open)
@@ -176,5 +178,5 @@ func (p *Purge) finish(file *candidate, err error) {
 	if file.Unused.Ino != 0 {
 		p.session.Client.Forget(file.Unused.Ino, 1)
 	}
-	p.release(file.dir)
+	p.release(ctx, file.dir)
 }

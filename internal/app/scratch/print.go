@@ -44,8 +44,12 @@ func (s Summary) String() string {
 	if s.Excluded > 0 {
 		excluded = fmt.Sprint(", excluded ", s.Excluded)
 	}
-	return fmt.Sprintf("%s of %d files (%s) in %d directories, skipped %d%s, in %.1f s",
-		action, s.Files, report.Size(s.Bytes), s.Dirs, s.Skipped, excluded, s.Seconds)
+	emptyDirs := ""
+	if s.EmptyDirs > 0 {
+		emptyDirs = fmt.Sprintf(", and %d of those directories", s.EmptyDirs)
+	}
+	return fmt.Sprintf("%s of %d files (%s) in %d directories%s, skipped %d%s, in %.1f s",
+		action, s.Files, report.Size(s.Bytes), s.Dirs, emptyDirs, s.Skipped, excluded, s.Seconds)
 }
 
 // Printer runs a purge for the command line.
@@ -118,7 +122,7 @@ func (pr *Printer) file(f File) (err error) {
 	}
 	// A file that is open today may be closed by the day of the purge.
 	atRisk := f.Outcome == Unused || f.Outcome == Deleted || f.Outcome == Open && !pr.On.IsZero()
-	if err == nil && pr.Lists != nil && atRisk {
+	if err == nil && pr.Lists != nil && atRisk && !strings.HasSuffix(f.Path, "/") {
 		err = pr.Lists.add(f, line)
 	}
 	return err

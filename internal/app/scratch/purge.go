@@ -56,6 +56,8 @@ type Totals struct {
 	Errors  uint64 `json:"errors"`
 
 	Excluded uint64 `json:"excluded,omitempty"` // a directory counts as one
+	// EmptyDirs were deleted, or would be. No other number includes them, except Dirs.
+	EmptyDirs uint64 `json:"empty_directories,omitempty"`
 }
 
 // Purge is one run. The callbacks are not called concurrently.
@@ -68,6 +70,7 @@ type Purge struct {
 	OnError func(error)      // the purge goes on
 
 	IncludeVolumes bool // purge read-only volumes too
+	EmptyDirs      bool // also delete the directories that are old and empty; see emptydirs.go
 
 	session     *vfs.Session
 	stop        context.CancelCauseFunc
@@ -75,6 +78,7 @@ type Purge struct {
 	inFlight    chan struct{}
 	top         string              // the path
 	volumes     map[wire.Ino]string // the read-only ones, by their directories
+	shared      map[wire.Ino]string // all adopted volumes and buckets, likewise; only for EmptyDirs
 	waiting     errgroup.Group
 	links       linkTimes
 	dirs, files atomic.Uint64
@@ -122,6 +126,11 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 		} else if inVolume {
 			return nil
 		}
+		if p.EmptyDirs {
+			if err := p.findShared(ctx, c); err != nil {
+				return fmt.Errorf("look for volumes and buckets: %w", err)
+			}
+		}
 		var workers sync.WaitGroup
 		for range p.Jobs {
 			workers.Go(func() {
@@ -162,6 +171,21 @@ func (p *Purge) report(file *candidate, outcome Outcome) {
 	// JSON cannot hold every time that utimensat can set.
 	lastUse := time.Unix(max(last.Sec, 0), 0).UTC()
 	if err := p.OnFile(File{outcome, path, uint64(file.Unused.Ino), a.UID, a.Size, lastUse}); err != nil {
+		p.stop(err)
+	}
+}
+
+// reportDir reports a directory as a File whose path ends in a slash.
+func (p *Purge) reportDir(d *directory, uid uint32) {
+	outcome := Unused
+	if p.Apply {
+		outcome = Deleted
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.totals.EmptyDirs++
+	lastUse := time.Unix(max(d.State.lastChange.Unix(), 0), 0).UTC()
+	if err := p.OnFile(File{outcome, p.pathOf(d, ""), uint64(d.Ino), uid, 0, lastUse}); err != nil {
 		p.stop(err)
 	}
 }

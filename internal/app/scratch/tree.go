@@ -37,7 +37,7 @@ func OnMount(path string) (Tree, error) {
 	}
 	cluster, found, err := dir.GetXattr("ceph.cluster_fsid")
 	if !found {
-		return Tree{}, errors.Join(fmt.Errorf("%s is not on a Capstan mount of version 0.2.0 or later; --direct needs no mount", path), err)
+		return Tree{}, errors.Join(fmt.Errorf("%s is not on a Capstan mount of version 0.2.0 or later; add --direct to count from the root of the file system", path), err)
 	}
 	// A mount of a snapshot shows the numbers of the live tree, which would be purged instead.
 	if _, inSnapshot, err := dir.GetXattr(wire.SnapIDXattr); inSnapshot {

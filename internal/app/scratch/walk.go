@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
@@ -14,18 +15,38 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// directory counts its users: the walk, its pending files and its subdirectories. The last one gives up
-// its reference of the client.
-type directory = inowalk.Dir[*atomic.Int64]
+type directory = inowalk.Dir[*dirState]
 
-func oneUser() *atomic.Int64 {
-	var users atomic.Int64
-	users.Store(1)
-	return &users
+type dirState struct {
+	// users are the walk, its pending files and its subdirectories. The last one gives up the directory's
+	// reference of the client.
+	users      atomic.Int64
+	left       atomic.Int64 // entries that were listed and not deleted, and one until the listing is complete
+	emptied    atomic.Bool  // the purge has deleted an entry
+	lastChange time.Time    // before that
 }
 
-func (p *Purge) release(d *directory) {
-	for ; d.State.Add(-1) == 0 && d.Parent != nil; d = d.Parent {
+func newDirState(lastChange time.Time) *dirState {
+	s := &dirState{lastChange: lastChange}
+	s.users.Store(1)
+	s.left.Store(1)
+	return s
+}
+
+func (s *dirState) entryGone() {
+	s.emptied.Store(true)
+	s.left.Add(-1)
+}
+
+// lastChange leaves the access time of a directory out, since every listing renews it.
+func lastChange(a *wire.Attr) time.Time {
+	t := wire.MaxTime(a.Mtime, a.Ctime)
+	return time.Unix(t.Sec, int64(t.Nsec))
+}
+
+func (p *Purge) release(ctx context.Context, d *directory) {
+	for ; d.State.users.Add(-1) == 0 && d.Parent != nil; d = d.Parent {
+		p.finishDir(ctx, d)
 		p.session.Client.Forget(d.Ino, 1)
 	}
 }
@@ -62,30 +83,35 @@ func (p *Purge) list(ctx context.Context, c *vfs.Call, top wire.Ino) {
 		return
 	}
 	p.dirs.Add(1)
-	walk := inowalk.Walk[*atomic.Int64]{Client: c.Client, Jobs: maxListers,
+	walk := inowalk.Walk[*dirState]{Client: c.Client, Jobs: maxListers,
 		Caller: func() *client.Caller { return new(*c.K) },
 		Visit:  func(d *directory, e treewalk.Entry) (*directory, error) { return p.visit(ctx, d, e) },
-		Leave: func(d *directory, _ bool) error {
-			p.release(d)
+		Leave: func(d *directory, complete bool) error {
+			if complete {
+				d.State.left.Add(-1)
+			}
+			p.release(ctx, d)
 			return nil
 		},
 		OnError: func(d *directory, name string, err error) {
+			d.State.left.Add(1)
 			if !inowalk.Gone(err) && ctx.Err() == nil {
 				p.fail(p.pathOf(d, name), err)
 			}
 		}}
-	walk.Run(ctx, top, oneUser())
+	walk.Run(ctx, top, newDirState(time.Time{}))
 }
 
 // visit leaves FIFOs, sockets and devices alone: the kernel opens them without telling its mount.
 func (p *Purge) visit(ctx context.Context, dir *directory, entry treewalk.Entry) (below *directory, err error) {
+	dir.State.left.Add(1)
 	if p.Exclude.rules.Has(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path) {
 		p.excluded.Add(1)
 		return nil, nil
 	}
 	switch entry.Kind {
 	case syscall.S_IFREG, syscall.S_IFLNK:
-		dir.State.Add(1)
+		dir.State.users.Add(1)
 		p.queue <- &candidate{dir: dir, Removal: client.Removal{Dir: dir.Ino, Name: entry.Name}}
 	case syscall.S_IFDIR:
 		err = p.session.Do("purge", func(c *vfs.Call) error {
@@ -105,8 +131,8 @@ func (p *Purge) visit(ctx context.Context, dir *directory, entry treewalk.Entry)
 				p.fail(p.pathOf(dir, entry.Name+"/"), err)
 				return nil
 			}
-			dir.State.Add(1)
-			below = dir.Enter(entry.Name, e.Ino, oneUser())
+			dir.State.users.Add(1)
+			below = dir.Enter(entry.Name, e.Ino, newDirState(lastChange(&e.Attr.Attr)))
 			return nil
 		})
 	}

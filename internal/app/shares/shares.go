@@ -1,4 +1,5 @@
-// Package shares checks what the file system offers to others: volumes and S3 buckets. No daemon knows
+// Package shares checks what the file system offers to others: volumes and S3 buckets. It also
+// reads the records of scheduled purges. No daemon knows
 // of them, so `capstan health`, the dashboard and the leading monitor each look as a client, briefly.
 package shares
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/purgelog"
 	"github.com/capstan-fs/capstan/internal/app/s3/registry"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/app/volume"
@@ -32,6 +34,7 @@ const (
 	Adopted Kind = "adopted volume"
 	Clone   Kind = "clone"
 	Bucket  Kind = "bucket"
+	Purge   Kind = "purge"
 )
 
 // Share is something that can have a problem.
@@ -90,6 +93,13 @@ func (s *Survey) fill(ctx context.Context, session *vfs.Session, now time.Time, 
 	for _, name := range volumes.Interrupted {
 		s.Shares = append(s.Shares, Share{Clone, name, volume.ClonePath(name), "it was interrupted, and still takes space"})
 	}
+	purges, err := purgelog.List(session)
+	if err != nil {
+		return err
+	}
+	for _, r := range purges {
+		s.Shares = append(s.Shares, Share{Purge, r.Name, r.Path, r.Problem(now)})
+	}
 	err = s.addS3(session, now, limit)
 	if errors.Is(err, registry.ErrUntrusted) {
 		s.Shares = append(s.Shares, Share{Bucket, "*", "/" + registry.Dir, err.Error()})
@@ -137,7 +147,7 @@ func (s *Survey) Warnings() []health.Warning {
 		}
 	}
 	return health.ShareProblems{Volumes: texts[Adopted], Clones: texts[Clone], Buckets: texts[Bucket],
-		OverdueUploads: s.Uploads.Overdue}.Warnings()
+		Purges: texts[Purge], OverdueUploads: s.Uploads.Overdue}.Warnings()
 }
 
 // AddTo adds the warnings to a report, and says if some shares were not checked.

@@ -12,6 +12,15 @@ import (
 // ReadOnlyDirs maps the live directories that are adopted read-only to the names of their volumes.
 // Unlike a survey, it is complete or fails. The client must reach the root of the file system.
 func ReadOnlyDirs(ctx context.Context, c *client.Client) (map[wire.Ino]string, error) {
+	return adoptedDirs(ctx, c, true)
+}
+
+// AdoptedDirs is ReadOnlyDirs with the writable ones too.
+func AdoptedDirs(ctx context.Context, c *client.Client) (map[wire.Ino]string, error) {
+	return adoptedDirs(ctx, c, false)
+}
+
+func adoptedDirs(ctx context.Context, c *client.Client, onlyReadOnly bool) (map[wire.Ino]string, error) {
 	const entriesAtOnce = 4096
 	t := &tree{Client: c, ctx: ctx}
 	defer t.close()
@@ -31,7 +40,7 @@ func ReadOnlyDirs(ctx context.Context, c *client.Client) (map[wire.Ino]string, e
 			if !isLink(e.Mode) || CheckName(e.Name) != nil {
 				continue
 			}
-			if err := t.addIfReadOnly(dirs, e.Name); err != nil && !errors.Is(err, ErrNotFound) {
+			if err := t.addAdopted(dirs, e.Name, onlyReadOnly); err != nil && !errors.Is(err, ErrNotFound) {
 				return nil, fmt.Errorf("%s: %w", Path(e.Name), err)
 			}
 		}
@@ -39,11 +48,11 @@ func ReadOnlyDirs(ctx context.Context, c *client.Client) (map[wire.Ino]string, e
 	}
 }
 
-// addIfReadOnly adds the adopted directory, which mounts keep after a rename, and the one that is at
+// addAdopted adds the adopted directory, which mounts keep after a rename, and the one that is at
 // its path now, which the volume's keys reach.
-func (t *tree) addIfReadOnly(dirs map[wire.Ino]string, name string) error {
+func (t *tree) addAdopted(dirs map[wire.Ino]string, name string, onlyReadOnly bool) error {
 	r, err := t.readRecord(name)
-	if _, ofSnapshot := r.snapshot(); err != nil || ofSnapshot || !r.readOnly {
+	if _, ofSnapshot := r.snapshot(); err != nil || ofSnapshot || onlyReadOnly && !r.readOnly {
 		return err
 	}
 	dirs[r.dir] = name

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// ShareProblems are those of volumes and S3 buckets, as sentences. Only a client can find them, so they
+// ShareProblems are those of volumes, S3 buckets and scheduled purges, as sentences. Only a client can find them, so they
 // come from a package above this one.
 type ShareProblems struct {
-	Volumes, Clones, Buckets []string
-	OverdueUploads           int
+	Volumes, Clones, Buckets, Purges []string
+	OverdueUploads                   int
 }
 
 // Warnings has one for each kind.
@@ -26,6 +26,7 @@ func (p ShareProblems) Warnings() (warnings []Warning) {
 	add("VOLUME_UNUSABLE", "volumes", p.Volumes)
 	add("CLONE_LEFT", "volumes", p.Clones)
 	add("BUCKET_UNUSABLE", "s3", p.Buckets)
+	add("PURGE_FAILING", "purges", p.Purges)
 	if p.OverdueUploads > 0 {
 		add("UPLOADS_LEFT", "s3", []string{fmt.Sprintf("%d abandoned multipart uploads still take space", p.OverdueUploads)})
 	}

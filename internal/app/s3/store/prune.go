@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/dirsettings"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/internal/base/xattr"
@@ -68,21 +68,8 @@ func (b *Bucket) unused(parent, dir *vfs.Node) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return !hasOwnXattrs(d, above) && !hasOwnPermissions(d, above, b.c.Creds.GID, b.umask), nil
-}
-
-// hasOwnXattrs reports whether a directory has other xattrs or ACLs than its parent explains.
-func hasOwnXattrs(dir, parent client.Description) bool {
-	_, acls := xattr.Inherit(dir.Mode, 0, nil, parent.Xattrs)
-	differs := func(name string, others []wire.KV) bool {
-		own, has := xattr.Get(dir.Xattrs, name)
-		other, found := xattr.Get(others, name)
-		return has != found || !bytes.Equal(own, other)
-	}
-	isOwn := func(kv wire.KV) bool {
-		return !strings.HasPrefix(kv.Key, objectXattr) && !xattr.IsACL(kv.Key) && differs(kv.Key, parent.Xattrs)
-	}
-	return differs(xattr.AccessACL, acls) || differs(xattr.DefaultACL, acls) || slices.ContainsFunc(dir.Xattrs, isOwn)
+	notOfGateway := func(name string) bool { return !strings.HasPrefix(name, objectXattr) }
+	return !dirsettings.HasOwnXattrs(d, above, notOfGateway) && !hasOwnPermissions(d, above, b.c.Creds.GID, b.umask), nil
 }
 
 // hasOwnPermissions reports whether a directory keeps users out or lets them in, in a way that one
@@ -116,26 +103,10 @@ func permissionsOf(d client.Description) perm.File {
 
 // checkNoSettings returns ErrDirStays for a directory with settings that no list of xattrs shows.
 func (b *Bucket) checkNoSettings(name string, dir wire.Ino) error {
-	for _, setting := range []struct {
-		of           wire.Ino
-		xattr, unset string
-	}{
-		{dir, wire.QuotaBytesXattr, "0"},
-		{dir, wire.QuotaFilesXattr, "0"},
-		{dir, wire.QuotaAccountingXattr, "0"},
-		{dir, wire.DirLayoutXattr, ""},
-		{dir, "ceph.dir.pin", "-1"},
-		{dir, "ceph.dir.pin.distributed", "0"},
-		{dir, "ceph.dir.pin.random", "0"},
-		{client.SnapDir(dir), wire.SnapScheduleXattr, ""},
-	} {
-		switch value, err := b.c.Client.Getxattr(b.c.K, setting.of, setting.xattr); {
-		case errors.Is(err, syscall.ENODATA), errors.Is(err, syscall.ENOSYS), errors.Is(err, syscall.EOPNOTSUPP):
-		case err != nil:
-			return fmt.Errorf("read %s: %w", setting.xattr, raced(err))
-		case string(value) != setting.unset:
-			return fmt.Errorf("%w: it has %s", ErrDirStays, setting.xattr)
-		}
+	if setting, err := dirsettings.Hidden(b.c, dir); err != nil {
+		return raced(err)
+	} else if setting != "" {
+		return fmt.Errorf("%w: it has %s", ErrDirStays, setting)
 	}
 	if isBucket, err := b.store.Registry.IsBucket(name, dir); !isBucket {
 		return err

@@ -1,0 +1,190 @@
+// Package purgelog records the outcome of each scheduled purge in the file system, where `capstan health`
+// finds it from any host. A record is JSON in the xattr user.NAME of the directory /.purges.
+package purgelog
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/units"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	dirName = ".purges"
+	prefix  = "user."
+	// maxText limits the characters of a path or an error, so that the xattrs hold dozens of records.
+	maxText = 300
+)
+
+var validName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
+
+// Record is the last run of a purge.
+type Record struct {
+	Name         string    `json:"-"`
+	Path         string    `json:"path"`
+	EverySeconds int64     `json:"every_seconds"`
+	Began        time.Time `json:"began"`
+	Ended        time.Time `json:"ended,omitzero"`
+	Error        string    `json:"error,omitempty"` // while a run goes on, that of the one before
+	// Unfinished is when the first of the runs began that have not ended, because they were killed or go on.
+	Unfinished time.Time `json:"unfinished,omitzero"`
+}
+
+// Problem says what an administrator has to know, or returns "". A run may be late, or take long, by one
+// further period.
+func (r Record) Problem(now time.Time) string {
+	every := time.Duration(r.EverySeconds) * time.Second
+	ago := func(t time.Time) string { return units.Interval(now.Sub(t).Round(time.Minute)) }
+	switch {
+	case r.Error != "":
+		return "its last run has failed: " + r.Error
+	case !r.Unfinished.IsZero() && now.Sub(r.Unfinished) > 2*every:
+		return "no run has ended for " + ago(r.Unfinished)
+	case r.Unfinished.IsZero() && now.Sub(r.Ended) > 2*every:
+		return "it has not run for " + ago(r.Ended)
+	}
+	return ""
+}
+
+// CheckName refuses what cannot name a record.
+func CheckName(name string) error {
+	if !validName.MatchString(name) {
+		return fmt.Errorf("%q is no name for a purge: use up to 64 letters, digits, dots, hyphens and underscores", name)
+	}
+	return nil
+}
+
+// Begin records the start of a run.
+func Begin(ctx context.Context, s *vfs.Session, name, path string, every time.Duration) error {
+	return update(ctx, s, name, func(r *Record, now time.Time) {
+		r.Path = fmt.Sprintf("%.*s", maxText, path)
+		r.EverySeconds = int64(every / time.Second)
+		r.Began = now
+		r.Ended = time.Time{}
+		if r.Unfinished.IsZero() {
+			r.Unfinished = now
+		}
+	})
+}
+
+// End records its outcome.
+func End(ctx context.Context, s *vfs.Session, name string, failure error) error {
+	return update(ctx, s, name, func(r *Record, now time.Time) {
+		r.Ended = now
+		r.Unfinished = time.Time{}
+		r.Error = ""
+		if failure != nil {
+			r.Error = fmt.Sprintf("%.*s", maxText, failure.Error())
+		}
+	})
+}
+
+func update(ctx context.Context, s *vfs.Session, name string, change func(*Record, time.Time)) error {
+	if s.RootPath != "/" {
+		return fmt.Errorf("the key reaches only %s, and records are kept in /%s", s.RootPath, dirName)
+	}
+	now, err := s.ClusterTime(ctx)
+	if err != nil {
+		return err
+	}
+	return s.Do("purge record", func(c *vfs.Call) error {
+		made, err := c.Client.Mknod(c.K, c.Root().Ino, dirName, client.Make{Mode: syscall.S_IFDIR | 0o700})
+		c.Hold(made)
+		if err != nil && !errors.Is(err, syscall.EEXIST) {
+			return err
+		}
+		dir, err := open(c)
+		if err != nil {
+			return err
+		}
+		r, err := read(c, dir, name)
+		if err != nil && !errors.Is(err, syscall.ENODATA) {
+			return err
+		}
+		change(&r, now.UTC())
+		value, err := json.Marshal(r)
+		if err != nil {
+			return err
+		}
+		return c.Client.Setxattr(c.K, dir, prefix+name, value, 0)
+	})
+}
+
+// open refuses a directory that a user has made in a root that all may write to.
+func open(c *vfs.Call) (wire.Ino, error) {
+	dir, err := c.ResolveDir(dirName)
+	if err != nil {
+		return 0, err
+	}
+	f, err := c.Permissions(dir.Ino)
+	if err == nil && f.UID != 0 {
+		err = fmt.Errorf("/%s does not belong to root: %w", dirName, syscall.EPERM)
+	}
+	return dir.Ino, err
+}
+
+// read makes a damaged record one of a failed run, which the next run replaces.
+func read(c *vfs.Call, dir wire.Ino, name string) (Record, error) {
+	r := Record{Name: name}
+	value, err := c.Client.Getxattr(c.K, dir, prefix+name)
+	if err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(value, &r); err != nil {
+		return Record{Name: name, Error: "its record cannot be read: " + err.Error()}, nil
+	}
+	return r, nil
+}
+
+// List returns all records.
+func List(s *vfs.Session) (records []Record, _ error) {
+	err := s.Do("purge records", func(c *vfs.Call) error {
+		dir, err := open(c)
+		if err != nil {
+			return err
+		}
+		names, err := c.Client.Listxattr(c.K, dir)
+		for xattr := range strings.SplitSeq(string(names), "\x00") {
+			name, isRecord := strings.CutPrefix(xattr, prefix)
+			if !isRecord {
+				continue
+			}
+			if r, err := read(c, dir, name); err == nil {
+				records = append(records, r)
+			} else if !errors.Is(err, syscall.ENODATA) {
+				return err
+			}
+		}
+		return err
+	})
+	for _, none := range []error{syscall.ENOENT, syscall.ENOTDIR, syscall.ELOOP, syscall.EPERM} {
+		if errors.Is(err, none) { // a purge that cannot keep its record fails for that
+			return nil, nil
+		}
+	}
+	return records, err
+}
+
+// Forget removes a record.
+func Forget(s *vfs.Session, name string) error {
+	err := s.Do("purge record", func(c *vfs.Call) error {
+		dir, err := open(c)
+		if err != nil {
+			return err
+		}
+		return c.Client.Removexattr(c.K, dir, prefix+name)
+	})
+	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENODATA) {
+		return fmt.Errorf("there is no record of a purge %q", name)
+	}
+	return err
+}

@@ -1,0 +1,26 @@
+package purgelog
+
+import (
+	"testing"
+	"time"
+)
+
+func TestProblems(t *testing.T) {
+	const day = 24 * time.Hour
+	now := time.Unix(1e9, 0)
+	for _, c := range []struct {
+		r    Record
+		want string
+	}{
+		{Record{Ended: now.Add(-2 * day)}, ""},
+		{Record{Ended: now.Add(-3 * day)}, "it has not run for 3d"},
+		{Record{Began: now, Unfinished: now.Add(-day)}, ""},
+		{Record{Began: now, Unfinished: now.Add(-3 * day)}, "no run has ended for 3d"},
+		{Record{Ended: now, Error: "cause"}, "its last run has failed: cause"},
+	} {
+		c.r.EverySeconds = 24 * 3600
+		if got := c.r.Problem(now); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.r, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,116 @@
+package scratch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/dirsettings"
+	"github.com/capstan-fs/capstan/internal/app/inowalk"
+	"github.com/capstan-fs/capstan/internal/app/s3/registry"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// disposable decides from attributes alone whether a directory at that depth below the purged one may go
+// once it is empty. A directory with another owner or group than its parent was set up for somebody, who
+// may be unable to make it again.
+func disposable(dir, parent client.Description, depth int) bool {
+	const specialBits = syscall.S_ISGID | syscall.S_ISVTX
+	everyXattr := func(string) bool { return true }
+	return depth > 1 && dir.UID == parent.UID && dir.GID == parent.GID &&
+		dir.Mode&specialBits&^(parent.Mode&syscall.S_ISGID) == 0 &&
+		!dirsettings.HasOwnXattrs(dir, parent, everyXattr)
+}
+
+// findShared notes the directories that volumes and buckets stand for. It needs a key for the root.
+func (p *Purge) findShared(ctx context.Context, c *vfs.Call) (err error) {
+	if len(components(c.RootPath)) > 0 || c.Client.SquashesRoot() {
+		p.warn("the key is restricted, so the empty directories of volumes and buckets are not recognized: exclude them")
+		return nil
+	}
+	if p.shared, err = volume.AdoptedDirs(ctx, c.Client); err != nil {
+		return err
+	}
+	r, err := registry.Open(p.session)
+	if err != nil {
+		return err
+	}
+	buckets, err := r.Buckets()
+	for _, b := range buckets {
+		switch dir, err := c.ResolveDir(b.Path); {
+		case err == nil:
+			p.shared[dir.Ino] = b.Name
+		case !inowalk.Gone(err) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ELOOP):
+			return fmt.Errorf("bucket %s: %w", b.Name, err)
+		}
+	}
+	return err
+}
+
+// finishDir follows all that was below d, and removes d if it is old and nothing is left.
+func (p *Purge) finishDir(ctx context.Context, d *directory) {
+	if !p.EmptyDirs || d.State.lastChange.After(p.Since) || d.State.left.Load() > 0 || ctx.Err() != nil {
+		return
+	}
+	var removed *wire.Attr
+	err := p.session.Do("purge", func(c *vfs.Call) (err error) {
+		removed, err = p.removeDir(c, d)
+		return err
+	})
+	switch {
+	case errors.Is(err, syscall.ENOTEMPTY), errors.Is(err, syscall.ECANCELED), inowalk.Gone(err): // or it has snapshots
+	case err != nil:
+		p.fail(p.pathOf(d, ""), err)
+	case removed != nil:
+		d.Parent.State.entryGone()
+		p.reportDir(d, removed.UID)
+	}
+}
+
+// removeDir returns nil for a directory that stays. Without Apply it only decides.
+func (p *Purge) removeDir(c *vfs.Call, d *directory) (*wire.Attr, error) {
+	dir, err := c.Client.Describe(c.K, d.Ino)
+	if err != nil {
+		return nil, err
+	}
+	parent, err := c.Client.Describe(c.K, d.Parent.Ino)
+	if err != nil || !disposable(dir, parent, d.Depth) || p.shared[d.Ino] != "" {
+		return nil, err
+	}
+	// After a deletion by this purge, the times no longer show those of others.
+	if ours := p.Apply && d.State.emptied.Load(); !ours && lastChange(&dir.Attr).After(p.Since) {
+		return nil, nil
+	}
+	if has, err := hasSettings(c, d); has || err != nil {
+		return nil, err
+	}
+	if err := c.MayRemove(d.Parent.Ino, d.Ino); err != nil {
+		return nil, err
+	}
+	if stayed, err := inPlace(c, d); !stayed {
+		return nil, err
+	}
+	if !p.Apply {
+		return &dir.Attr, nil
+	}
+	return &dir.Attr, c.Client.RemoveIf(c.K, client.ExpectedName{Dir: d.Parent.Ino, Name: d.Name, Ino: &d.Ino}, true)
+}
+
+func hasSettings(c *vfs.Call, d *directory) (bool, error) {
+	for _, ino := range [...]wire.Ino{d.Parent.Ino, d.Ino} {
+		if flags, err := c.Client.FlagsOf(c.K, ino); flags != 0 || err != nil {
+			return true, err
+		}
+	}
+	audit, err := c.Client.Getxattr(c.K, d.Ino, auditlog.Xattr)
+	if string(audit) == auditlog.On || err != nil && !errors.Is(err, syscall.ENODATA) {
+		return true, err
+	}
+	setting, err := dirsettings.Hidden(c, d.Ino)
+	return setting != "", err
+}

@@ -1,0 +1,39 @@
+package scratch
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+)
+
+func TestOnlyOldEmptyDirectoriesWithoutSettingsGo(t *testing.T) {
+	s := newScene(t, files{"tree/ann/job/out/f": "old"})
+	at := func(name string) string { return s.dir + "/tree/" + name }
+	stay := []string{"bob", "ann/quota", "ann/labelled", "ann/sticky", "ann/touched", "ann/fifo", "ann/outer/pinned"}
+	for _, name := range append([]string{"ann/job/in"}, stay...) {
+		treetest.Must(t, os.MkdirAll(at(name), 0o755))
+	}
+	treetest.Must(t, unix.Setxattr(at("ann/quota"), "ceph.quota.max_files", []byte("9"), 0),
+		unix.Setxattr(at("ann/labelled"), "user.project", []byte("x"), 0),
+		unix.Setxattr(at("ann/outer/pinned"), "ceph.dir.pin", []byte("0"), 0),
+		unix.Chmod(at("ann/sticky"), 0o1755), unix.Mkfifo(at("ann/fifo/pipe"), 0o600))
+	s.cutOff()
+	treetest.Must(t, os.Chmod(at("ann/touched"), 0o750))
+	for _, outcome := range []Outcome{Unused, Deleted} {
+		s.purge = Purge{Since: s.purge.Since, Jobs: 4, EmptyDirs: true, Apply: outcome == Deleted}
+		s.mustRun()
+		s.expectOutcomes(outcomes{"tree/ann/job/out/f": outcome, "tree/ann/job/out/": outcome, "tree/ann/job/in/": outcome,
+			"tree/ann/job/": outcome})
+	}
+	for _, name := range stay {
+		_, err := os.Stat(at(name))
+		treetest.Must(t, err)
+	}
+	if _, err := os.Stat(at("ann/job")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the job's directory: %v", err)
+	}
+}
