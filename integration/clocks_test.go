@@ -53,7 +53,7 @@ func TestHealthNamesAMountWithAWrongClock(t *testing.T) {
 	testkit.Await(t, "a warning", func() bool {
 		must(t, rank.Conn().SendNow(0, &wire.Renew{Seq: 1, ClockSkewMs: -3600_000}))
 		report, err = c.Run("health")
-		return err != nil && strings.Contains(report, "the clock of late:/mnt is 1h0m0s behind that of mon.a")
+		return err != nil && strings.Contains(report, "the clock of late:/mnt is 1h behind that of mon.a")
 	})
 	if strings.Count(report, "CLOCK_SKEW") != 1 {
 		t.Errorf("only one clock is wrong:\n%s", report)

@@ -18,6 +18,7 @@ type UserUsage struct {
 	Bytes    uint64 `json:"bytes"`
 	Files    uint64 `json:"files"`
 	MaxBytes uint64 `json:"max_bytes"`
+	MaxFiles uint64 `json:"max_files"`
 }
 
 // LargestUsers lists the 10 largest users of each of the 16 largest counted trees in the cache.
@@ -28,7 +29,7 @@ func (r *Rank) LargestUsers() (list []UserUsage) {
 	for _, dir := range roots[:min(len(roots), trees)] {
 		path := r.replicas.Ancestors.Path(dir)
 		for _, row := range r.quotas.Largest(dir, users) {
-			list = append(list, UserUsage{path, uint32(row.Owner.ID()), row.Used.Bytes, row.Used.Files, row.Hard.Bytes})
+			list = append(list, UserUsage{path, uint32(row.Owner.ID()), row.Used.Bytes, row.Used.Files, row.Hard.Bytes, row.Hard.Files})
 		}
 	}
 	return list

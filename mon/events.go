@@ -118,7 +118,7 @@ func (t *transition) osds() {
 	}
 }
 
-var downReasons = map[string]string{"silent": "the monitors have not heard from it", "stopped": "it was stopped", "operator": "by a command"}
+var downReasons = map[string]string{"silent": "the monitors have not heard from it", "stopped": "its process has ended", "operator": "by a command"}
 
 func (t *transition) downReason(id wire.OSDID) string {
 	if t.reasons == nil {

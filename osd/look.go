@@ -314,7 +314,8 @@ func (p *pg) writeDone(e *pglog.Entry, cause wire.OSDID) {
 
 // newMembers is the owner of a wait for peering. Those who are members now are not to blame: who left, or came, is.
 func (p *pg) newMembers() string {
-	return fmt.Sprintf("a change of members: since interval %d they are osd.%d and %s", p.set.Interval, p.o.cfg.ID, p.memberNames())
+	return fmt.Sprintf("its PG was moving to other OSDs, as it does when one joins or fails; it is now on osd.%d and %s",
+		p.o.cfg.ID, p.memberNames())
 }
 
 func (p *pg) memberNames() string {

@@ -50,7 +50,7 @@ func withAuditCluster(cmd *cobra.Command, run func(cluster *audit.Cluster, args 
 
 // withAuditTarget completes a command whose argument is a path.
 func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) error) *cobra.Command {
-	direct := cmd.Flags().Bool("direct", false, "the path is one in the file system, not on a mount")
+	direct := cmd.Flags().Bool("direct", false, directHelp)
 	cmd.Args = cobra.ExactArgs(1)
 	return withAuditCluster(cmd, func(cluster *audit.Cluster, args []string) error {
 		target, err := cluster.Resolve(cmd.Context(), args[0], *direct)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/settings"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -136,7 +137,7 @@ func configShowCmd() *cobra.Command {
 				cmd.PrintErrln("warning: showing only this host's daemons:", err)
 			}
 			if w.admin.ClientKey {
-				return errors.New("permission denied: asking daemons for their settings needs an admin key")
+				return errors.New("permission denied: asking daemons for their settings needs an admin key; " + admin.HowToAdminister)
 			}
 			return printSettings(cmd, &w, heading, settings.Survey(cmd.Context(), w.admin, names, keep))
 		})}

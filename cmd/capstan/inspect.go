@@ -24,6 +24,7 @@ type where struct {
 	dir, conf string
 	json      bool
 	num       int            // of the rank
+	direct    bool           // a path is one in the file system, even if it also lies on a mount
 	follow    bool           // the verb keeps running, so its maps must follow the monitors
 	admin     *adminc.Client // set by open
 	env       *connect.Env   // set by open, if there is a configuration
@@ -33,6 +34,13 @@ func (w *where) add(cmd *cobra.Command) {
 	w.addCluster(cmd)
 	cmd.Flags().BoolVar(&w.json, "json", false, "print JSON")
 }
+
+// addDirect is for a verb that takes a path.
+func (w *where) addDirect(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&w.direct, "direct", false, directHelp)
+}
+
+func (w *where) paths() inspect.Paths { return inspect.Paths{Direct: w.direct} }
 
 // addCluster is add for a verb without --json.
 func (w *where) addCluster(cmd *cobra.Command) {
@@ -134,6 +142,7 @@ func capsCmd() *cobra.Command {
 ` + pathHelp,
 		RunE: func(cmd *cobra.Command, args []string) error { return w.ofInode(cmd, "caps", args[0]) }}
 	w.addRanks(cmd)
+	w.addDirect(cmd)
 	return cmd
 }
 
@@ -148,7 +157,7 @@ func (w *where) ofInode(cmd *cobra.Command, what, arg string) error {
 	if err := w.open(cmd); err != nil {
 		return err
 	}
-	ino, err := inspect.InodeOf(cmd.Context(), w.admin, arg)
+	ino, err := w.paths().InodeOf(cmd.Context(), w.admin, arg)
 	if err != nil {
 		return err
 	}
@@ -161,7 +170,15 @@ func (w *where) ofInode(cmd *cobra.Command, what, arg string) error {
 	if err != nil {
 		return err
 	}
-	return show(cmd, v, w.json)
+	if w.json {
+		return printJSON(cmd, v)
+	}
+	shown, err := inodeText(v)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprint(cmd.OutOrStdout(), shown)
+	return err
 }
 
 func whyCmd() *cobra.Command {
@@ -178,7 +195,7 @@ Without an argument, shows all waits. A decimal number is a PID if that process 
 			if err := w.open(cmd); err != nil {
 				return err
 			}
-			c, err := why.Explain(cmd.Context(), w.admin, what, inspect.InodeNumber)
+			c, err := why.Explain(cmd.Context(), w.admin, what, w.paths().InodeNumber)
 			if err != nil {
 				return err
 			}
@@ -189,6 +206,7 @@ Without an argument, shows all waits. A decimal number is a PID if that process 
 			return nil
 		}}
 	w.add(cmd)
+	w.addDirect(cmd)
 	return cmd
 }
 

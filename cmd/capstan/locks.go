@@ -33,6 +33,7 @@ func locksCmd() *cobra.Command {
 		},
 	}
 	w.addRanks(cmd)
+	w.addDirect(cmd)
 	cmd.Flags().BoolVar(&tables, "tables", false, "print the tables of the four lock classes")
 	return cmd
 }

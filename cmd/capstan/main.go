@@ -90,6 +90,7 @@ func root() *cobra.Command {
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), eventsCmd(), auditCmd(), dfCmd(), topCmd(), dashboardCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), damageCmd(), lockcertCmd(), benchCmd())
 	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), finishMountsCmd(), manPagesCmd(), kubeCmd())
+	addDirectFlags(cmd)
 	answerVersionFlag(cmd)
 	explainArgs(cmd)
 	setUpHelp(cmd)

@@ -15,7 +15,7 @@ import (
 
 func quotaCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "quota", Short: "Show and limit the usage of users, groups and directories",
-		Long: "All paths lie in a mount. Changes need root, and other users see only their own usage."}
+		Long: "Paths lie in a mount, unless --direct is given. Changes need root, and other users see only their own usage."}
 	cmd.AddCommand(quotaOnCmd(), quotaOffCmd(), quotaSetCmd(), quotaRemoveCmd(), quotaReportCmd(), quotaExportCmd(), quotaImportCmd())
 	return cmd
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/quotas"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -45,7 +46,7 @@ func (c *quotaChange) printCounting() error {
 		return err
 	}
 	_, err = printable.Fprintf(c.cmd.OutOrStdout(), "%s counts users and groups, with a grace period of %v\n",
-		c.tree.Dir, time.Duration(r.GraceSeconds)*time.Second)
+		c.tree.Dir, units.Interval(time.Duration(r.GraceSeconds)*time.Second))
 	return err
 }
 
@@ -105,11 +106,11 @@ func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) err
 	if err := quotas.SetDirectory(dir, limits); err != nil {
 		return err
 	}
-	hard, err := quotas.OfDirectory(dir)
+	q, err := quotas.OfDirectory(dir)
 	if err != nil {
 		return fmt.Errorf("the quota was set, but cannot be shown: %w", err)
 	}
-	_, err = printable.Fprintf(cmd.OutOrStdout(), "directory %s: %s\n", dir, limitsText(hard, wire.QuotaAmount{}))
+	_, err = printable.Fprintf(cmd.OutOrStdout(), "directory %s: %s\n", dir, limitsText(q.Hard, q.Soft))
 	return err
 }
 

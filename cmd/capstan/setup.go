@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/shell/netaddr"
@@ -46,7 +47,7 @@ func initCmd() *cobra.Command {
 				return err
 			}
 			cmd.PrintErrf("Created a cluster. Its admin key is in %s.\nStart it with: capstan server --dir %s\n"+
-				"Other servers join with this token, which expires in %v:\n", o.ConfPath(), o.Dir, ttl)
+				"Other servers join with this token, which expires in %v:\n", o.ConfPath(), o.Dir, units.Interval(ttl))
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), token)
 			return err
 		}}

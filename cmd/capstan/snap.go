@@ -22,7 +22,7 @@ import (
 
 func snapCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "snap", Short: "Take, list, compare, restore, clone and schedule snapshots",
-		Long: "Take a snapshot with mkdir DIR/.snap/NAME, and delete it with rmdir. All paths lie in a mount."}
+		Long: "Take a snapshot with mkdir DIR/.snap/NAME, and delete it with rmdir.\nPaths lie in a mount, unless --direct is given."}
 	cmd.AddCommand(snapCreateCmd(), snapListCmd(), snapVersionsCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(),
 		snapScheduleCmd(), snapSchedulesCmd(), snapProtectCmd(), snapRemoveTreeCmd())
 	return cmd

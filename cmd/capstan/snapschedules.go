@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
 )
@@ -21,7 +22,7 @@ func intervalText(seconds uint32) string {
 	if interval < time.Minute {
 		return fmt.Sprintf("%v (seconds, not hours)", interval)
 	}
-	return interval.String()
+	return units.Interval(interval)
 }
 
 func snapSchedulesCmd() *cobra.Command {
@@ -39,7 +40,7 @@ func snapSchedulesCmd() *cobra.Command {
 			if s.Paused {
 				state = "paused"
 			}
-			printable.Writef(b, "%v\t%s\t%s\t%s\n", time.Duration(s.EverySeconds)*time.Second, last, s.Name(), state)
+			printable.Writef(b, "%v\t%s\t%s\t%s\n", units.Interval(time.Duration(s.EverySeconds)*time.Second), last, s.Name(), state)
 		}
 	}
 	return snapVerb(cmd, table, func(ctx context.Context, _ []string) ([]mds.Schedule, error) {

@@ -80,6 +80,7 @@ DIRECTORY is on a local mount or relative to the root. A job is a Slurm or PBS j
 	cmd.Flags().IntVar(&f.query.Limit, "rows", 0, "rows in each table, 0 for all (default: what fits, or 10)")
 	cmd.Flags().DurationVar(&f.interval, "interval", 2*time.Second, "least time that a report covers")
 	cmd.Flags().IntVar(&f.count, "count", 1, "reports to print, 0 for no end")
+	f.addDirect(cmd)
 	return cmd
 }
 
@@ -113,7 +114,7 @@ func (f *topFlags) parse() (err error) {
 
 // selectDir finds the directory's path in the volume. One that is given by that path need not exist.
 func (f *topFlags) selectDir(ctx context.Context, dir string) error {
-	name, err := inspect.InodeOf(ctx, f.admin, dir)
+	name, err := f.paths().InodeOf(ctx, f.admin, dir)
 	if err != nil {
 		return err
 	}

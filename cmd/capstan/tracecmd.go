@@ -164,7 +164,7 @@ func (o *traceOutput) end(err error) error {
 // traceAll traces the named daemons at once. With an inode, those that do not have it are left out.
 func traceAll(cmd *cobra.Command, c *adminc.Client, names []string, ino string, long time.Duration, out *traceOutput) (err error) {
 	if ino != "" {
-		if ino, err = inspect.InodeNumber(cmd.Context(), c, ino); err != nil {
+		if ino, err = (inspect.Paths{}).InodeNumber(cmd.Context(), c, ino); err != nil {
 			return err
 		}
 	}

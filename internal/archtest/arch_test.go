@@ -28,6 +28,7 @@ var allowed = map[string][]string{
 		"internal/base/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap",
 		"wire", "mds/filelock", "mds/balancer", "internal/base/agenda", "internal/base/chain",
 		"internal/base/wrong", "internal/base/watch", "internal/base/owners", "internal/rankjournal", "internal/base/sessiontable",
+		"internal/base/dirquota",
 	},
 	"internal/rankjournal": {"journal", "wire"}, // outside mds/internal, since fsck reads journals too
 	"mds/filelock":         {"wire", "internal/base/wrong"},
@@ -46,7 +47,7 @@ var allowed = map[string][]string{
 	"monc":     {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter": {"clustermap", "msgr", "wire", "monc"},
 	"fuse": {"client", "wire", "fuse/guard", "fuse/internal/batch", "fuse/internal/inotify",
-		"fuse/internal/hold", "fuse/internal/pathfd", "fuse/internal/replay", "fuse/internal/thread"},
+		"fuse/internal/hold", "fuse/internal/pathfd", "fuse/internal/replay", "fuse/internal/thread", "internal/shell/mountapi"},
 
 	"fsck/internal/extsort": {},
 	"fsck/internal/guess":   {"mds", "wire", "internal/base/xattr"},

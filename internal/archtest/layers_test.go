@@ -43,7 +43,7 @@ var appOrder = []string{
 	"cluster/why",
 	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/mount vfs",
-	"capstanfs s3/registry s3/serving volume",
+	"capstanfs dirsettings purgelog s3/registry s3/serving volume",
 	"s3/store scratch shares",
 	"cluster/daemon",
 	"cluster/demo",
@@ -51,6 +51,7 @@ var appOrder = []string{
 
 // programOrder does the same for cmd/capstan/internal, which lies above all of those.
 var programOrder = []string{
+	"direct",
 	"csi/host csi/kubeapi quotas top treestat",
 	"inspect maintain node repair",
 	"csi/attach csi/serverpod dev treecopy",

@@ -53,7 +53,7 @@ func (h *toolHandler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 
 func (h *toolHandler) start(c *msgr.Conn, tid uint64, m *wire.AdminCommand) {
 	if id := c.Identity(); id != nil && id.Role != wire.RoleAdmin && id.Role != wire.RoleDaemon {
-		sendReply(c, tid, reply{Error: fmt.Sprintf("permission denied: this needs an admin key, and %q is a %v key", id.Name, id.Role)})
+		sendReply(c, tid, reply{Error: fmt.Sprintf("permission denied: this needs an admin key, and %q is a %v key; %s", id.Name, id.Role, HowToAdminister)})
 		return
 	}
 	if len(m.Cmd)+len(m.Args) > maxLine {
@@ -172,3 +172,6 @@ func (r *resultReader) end(res result) {
 	default: // the caller stops at the first failure
 	}
 }
+
+// HowToAdminister ends the refusal of a client key.
+const HowToAdminister = "run it on a server, or make a key there with `capstan auth create NAME --role admin --out FILE`"

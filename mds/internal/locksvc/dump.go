@@ -95,7 +95,7 @@ func (x *Service) Blockers(q *request.Request) (list []waits.Blocker) {
 	l, owner := q.Lock, filelock.Owner{Client: q.Session.ID(), Token: q.Lock.Owner}
 	for _, h := range table(q.In).Held(l.Flock) {
 		if h.Owner != owner && h.Start <= l.End && l.Start <= h.End && (h.Type == wire.LockWrite || l.Type == wire.LockWrite) {
-			add(h, fmt.Sprintf("holds it since ticket %d", h.Ticket))
+			add(h, "holds it")
 		}
 	}
 	if head := table(q.In).Waiting(l.Flock)[0]; list == nil && head.Req != q.ID() {

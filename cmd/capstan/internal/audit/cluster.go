@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/monc"
@@ -35,7 +36,7 @@ type Cluster struct {
 // Connect needs an admin key, unless the cluster has no keys. The daemons check that too.
 func Connect(ctx context.Context, e *connect.Env) (*Cluster, error) {
 	if key := auth.IdentityOf(e.Net); key != nil && key.Role < wire.RoleAdmin {
-		return nil, fmt.Errorf("permission denied: the audit needs an admin key, and %q is a client key", key.Name)
+		return nil, fmt.Errorf("permission denied: the audit needs an admin key, and %q is a client key; %s", key.Name, admin.HowToAdminister)
 	}
 	peer := msgr.Peer{Instance: connect.NewInstance(wire.KindTool, 0)}
 	mons, err := e.DialMonitorsAs(ctx, peer.Instance)

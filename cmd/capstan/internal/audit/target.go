@@ -15,6 +15,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -90,9 +91,8 @@ func (c *Cluster) pathOf(k *client.Caller, dir wire.Ino) (name string, _ error) 
 	if err != nil {
 		return "", err
 	}
-	var amount uint64
-	_, err = fmt.Sscanf(string(summary), "%d %d %d %d %q", &amount, &amount, &amount, &amount, &name)
-	return name, err
+	s, err := dirquota.Parse(string(summary))
+	return s.Path, err
 }
 
 // onMount returns the last directory of a local path that exists, and the names after it.
@@ -120,7 +120,7 @@ func (c *Cluster) onMount(given string) (wire.Ino, []string, error) {
 	}
 	n, err := unix.Getxattr(dir, "ceph.cluster_fsid", value[:])
 	if err != nil {
-		return 0, nil, fmt.Errorf("it is not on a Capstan mount (%w); --direct needs none", err)
+		return 0, nil, fmt.Errorf("it is not on a Capstan mount (%w); add --direct to count from the root of the file system", err)
 	}
 	if ours := c.session.Cluster().String(); string(value[:n]) != ours {
 		return 0, nil, fmt.Errorf("it is in cluster %s, but the configuration is that of %s: use --conf", value[:n], ours)

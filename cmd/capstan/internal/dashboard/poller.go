@@ -184,7 +184,7 @@ func (p *poller) pollSubtrees(ctx context.Context) {
 }
 
 func (p *poller) pollWaits(ctx context.Context) {
-	all, err := why.Explain(ctx, p.admin, "", inspect.InodeNumber)
+	all, err := why.Explain(ctx, p.admin, "", (inspect.Paths{}).InodeNumber)
 	var longest *waits
 	if err == nil {
 		longest = longestWaits(all)

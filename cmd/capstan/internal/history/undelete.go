@@ -129,7 +129,8 @@ func (u *Undelete) choose(ctx context.Context, p *place, all []snapshot) (snapsh
 			return s, nil, ctx.Err()
 		}
 	}
-	absent := fmt.Errorf("none of the %d snapshots has %q", len(all), p.path)
+	absent := fmt.Errorf("none of the %d snapshots has %q: the newest was taken at %s", len(all), p.path,
+		all[len(all)-1].taken.Format(time.DateTime))
 	if !u.At.IsZero() {
 		absent = fmt.Errorf("no snapshot up to %s has %q: `capstan snap versions` lists those that do", u.At.Format(time.DateTime), p.path)
 	}

@@ -50,9 +50,14 @@ func AskOwner(ctx context.Context, c *adminc.Client, ranks []RankSubtrees, what,
 	return nil, errors.Join(errs...)
 }
 
+// Paths says how the paths of a command are read.
+type Paths struct {
+	Direct bool // each is one in the file system
+}
+
 // InodeNumber is InodeOf, with a path in the volume resolved by the rank that owns it.
-func InodeNumber(ctx context.Context, c *adminc.Client, what string) (string, error) {
-	inode, err := InodeOf(ctx, c, what)
+func (p Paths) InodeNumber(ctx context.Context, c *adminc.Client, what string) (string, error) {
+	inode, err := p.InodeOf(ctx, c, what)
 	if err != nil || !strings.HasPrefix(inode, "/") {
 		return inode, err
 	}
@@ -83,9 +88,12 @@ func belowSubtree(ranks []RankSubtrees, path string) ([]RankSubtrees, string) {
 // InodeOf converts a user's argument into what a rank's admin commands accept. An inode number is
 // kept. A path on a local mount becomes its inode number, or its path in the volume if the mount
 // hangs, which may be why the user asks. Any other path is taken as a path in the volume.
-func InodeOf(ctx context.Context, c *adminc.Client, what string) (string, error) {
+func (p Paths) InodeOf(ctx context.Context, c *adminc.Client, what string) (string, error) {
 	if n, err := strconv.ParseUint(units.TrimZeros(what), 0, 64); err == nil {
 		return wire.Ino(n).String(), nil
+	}
+	if p.Direct {
+		return "/" + strings.TrimLeft(what, "/"), nil
 	}
 	m, err := localmount.Containing(what)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"github.com/capstan-fs/capstan/internal/app/extras"
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -59,18 +60,32 @@ func SetXattr(dir, name, value string) error {
 	return explain(dir, unix.Setxattr(dir+"/", name, []byte(value), 0))
 }
 
+// directoryXattrs are in the order of Limits.
+var directoryXattrs = Limits{wire.QuotaBytesXattr, wire.QuotaFilesXattr, dirquota.SoftBytesXattr, dirquota.SoftFilesXattr}
+
 // SetDirectory changes the directory's own quota.
 func SetDirectory(dir string, l Limits) error {
-	if l[2]+l[3] != "" {
-		return errors.New("only users and groups have soft limits: add --user, --group or --default-user")
+	q, err := OfDirectory(dir)
+	if err != nil {
+		return err
 	}
-	err := l.applyTo(&wire.OwnerQuota{})
-	for i, name := range []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr} {
-		if err == nil && l[i] != "" {
-			err = SetXattr(dir, name, l[i])
+	if err := l.applyTo(&q); err != nil {
+		return err
+	}
+	for i, limit := range fields(&q) {
+		if isSoft := i >= 2; isSoft && l[i] != "" && *limit != 0 && *fields(&q)[i-2] == 0 {
+			return fmt.Errorf("--%s of a directory needs a hard limit: add --%s", LimitNames[i], LimitNames[i-2])
 		}
 	}
-	return err
+	for i, name := range directoryXattrs {
+		if l[i] == "" {
+			continue
+		}
+		if err := SetXattr(dir, name, l[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ErrNoAccounting says that a directory is not the root of a counted tree.
@@ -194,8 +209,9 @@ func OuterTree(dir string) (string, error) {
 }
 
 // OfDirectory returns the directory's own quota.
-func OfDirectory(dir string) (limit wire.QuotaAmount, _ error) {
-	for name, part := range map[string]*uint64{wire.QuotaBytesXattr: &limit.Bytes, wire.QuotaFilesXattr: &limit.Files} {
+func OfDirectory(dir string) (limit wire.OwnerQuota, _ error) {
+	for i, name := range directoryXattrs {
+		part := fields(&limit)[i]
 		text, err := getxattr(dir+"/", name)
 		if err == nil {
 			*part, err = strconv.ParseUint(string(text), 10, 64)

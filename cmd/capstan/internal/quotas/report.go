@@ -15,7 +15,9 @@ import (
 
 	"encoding/json"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/internal/app/extras"
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
@@ -64,7 +66,9 @@ func explain(path string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, unix.EOPNOTSUPP):
-		hint = " (it must lie in a Capstan mount, and the mount and every MDS must be newer than version 0.2.0)"
+		hint = " (it must lie in a Capstan mount, or add --direct; the mount and every MDS must be newer than version 0.2.0)"
+	case errors.Is(err, unix.ENOENT) && !direct.Owns(path):
+		hint = " (give a path on a mount, or add --direct to count from the root of the file system)"
 	case errors.Is(err, unix.EPERM):
 		hint = " (that takes root, on a mount of this version whose key is not restricted)"
 	case errors.Is(err, unix.ENOSPC):
@@ -165,7 +169,9 @@ func readDir(path string, ino uint64) (row Row, _ error) {
 	if err != nil {
 		return row, err
 	}
-	_, err = fmt.Sscanf(string(value), "%d %d %d %d %q", &row.Bytes.Used, &row.Files.Used, &row.Bytes.Limit, &row.Files.Limit, &row.Path)
+	s, err := dirquota.Parse(string(value))
+	row.Path = s.Path
+	row.Bytes, row.Files = s.Amounts()
 	return row, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/usage"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 )
 
@@ -19,7 +20,7 @@ const (
 )
 
 // ErrClientKey is the answer to a key that ranks would refuse.
-var ErrClientKey = errors.New("permission denied: this needs an admin key")
+var ErrClientKey = errors.New("permission denied: this needs an admin key; " + admin.HowToAdminister)
 
 // Sampler follows all ranks. It is not safe for concurrent use.
 type Sampler struct {

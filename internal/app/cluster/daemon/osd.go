@@ -69,8 +69,10 @@ func watchOSD(d *Daemon, run *osdserver.Daemon) (stop func() error) {
 	state := run.StoreState()
 	running := wire.OSDNote{ID: wire.OSDID(run.Instance().Num), Instance: run.Instance(), Host: state.Host, Device: cmp.Or(encryption.DiskOf(d.dir.Path), state.Device, d.dir.Path)}
 	var noting sync.WaitGroup
-	noting.Go(func() { exits.Note(d.env, &running) })
+	stopped := make(chan struct{})
+	noting.Go(func() { exits.NoteUntil(stopped, d.env, &running) })
 	return sync.OnceValue(func() error {
+		close(stopped)
 		ended := running
 		ended.Reason = "it was stopped"
 		if run.Err() != nil {

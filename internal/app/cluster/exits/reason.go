@@ -56,3 +56,23 @@ func Note(e *connect.Env, note *wire.OSDNote) {
 		e.Log.Info().Err(err).Str("reason", note.Reason).Msgf("the monitors have no note of osd.%d", note.ID)
 	}
 }
+
+// NoteUntil is Note with further attempts, for the device of an OSD that has started. The monitors of a
+// growing cluster may be electing a leader.
+func NoteUntil(stopped <-chan struct{}, e *connect.Env, note *wire.OSDNote) {
+	const attempts, pause = 5, 5 * time.Second
+	for range attempts - 1 {
+		ctx, cancel := context.WithTimeout(context.Background(), noteTimeout)
+		err := call(ctx, e, note)
+		cancel()
+		if err == nil {
+			return
+		}
+		select {
+		case <-stopped:
+			return
+		case <-time.After(pause):
+		}
+	}
+	Note(e, note)
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 )
 
@@ -77,7 +78,7 @@ func skewWarnings(clocks []clock) (out []Warning) {
 			direction = "behind"
 		}
 		out = append(out, warn("CLOCK_SKEW", k.name, "", "the clock of %s is %v %s that of %s",
-			k.name, distance(k).Round(time.Second), direction, reference.name))
+			k.name, units.Interval(distance(k).Round(time.Second)), direction, reference.name))
 	}
 	if more := len(skewed) - len(out); more > 0 {
 		out[len(out)-1].What += fmt.Sprintf("; %d more clocks are off by no more than that", more)

@@ -21,7 +21,7 @@ func TestClocksAreComparedWithTheMonitors(t *testing.T) {
 		got = append(got, w.What)
 	}
 	want := []string{
-		"the clock of mon.a is 1h0m0s ahead of that of mon.b",
+		"the clock of mon.a is 1h ahead of that of mon.b",
 		"the clock of node7:/mnt is 1m0s behind that of mon.b",
 		"the clock of osd.0 is 3s ahead of that of mon.b",
 	}

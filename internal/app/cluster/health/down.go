@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"syscall"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -28,6 +30,11 @@ func fetchNotes(ctx context.Context, m *monc.Client) (notes map[wire.OSDID]mon.O
 		err = json.Unmarshal(text, &notes)
 	}
 	return notes, err
+}
+
+// diskHasFailed reports whether an OSD has ended, or cannot start, with EIO.
+func diskHasFailed(note mon.OSDNote) bool {
+	return strings.Contains(note.Ended+note.StartError, syscall.EIO.Error())
 }
 
 // describeDown says where an OSD is and why it is down, as far as that is known.

@@ -62,7 +62,11 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 			gone = fmt.Sprintf("no PG needs it: `capstan osd rm %d` when it will not come back", id)
 		}
 		name := fmt.Sprintf("osd.%d", id)
-		add("OSD_DOWN", name, fmt.Sprintf("start it (%s); its log says more; %s", launcher.Start(name), gone), "%s", describeDown(om, id, notes[id]))
+		first := fmt.Sprintf("start it (%s)", launcher.Start(name))
+		if diskHasFailed(notes[id]) {
+			first = "replace the disk, which returns errors; `capstan server` tries to start the OSD by itself"
+		}
+		add("OSD_DOWN", name, fmt.Sprintf("%s; its log says more; %s", first, gone), "%s", describeDown(om, id, notes[id]))
 	}
 	for _, pg := range om.PGIDs() {
 		if cfg := om.PGs[pg]; om.Lost(cfg) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/mds"
 )
 
@@ -12,7 +13,7 @@ func mirrorWarnings(mirrors []mds.Mirror) (warnings []Warning) {
 	var behind, incomplete []string
 	for _, m := range mirrors {
 		if m.Behind {
-			behind = append(behind, fmt.Sprintf("the mirror in %s is %s old", m.Path, time.Duration(m.LagSeconds)*time.Second))
+			behind = append(behind, fmt.Sprintf("the mirror in %s is %s old", m.Path, units.Interval(time.Duration(m.LagSeconds)*time.Second)))
 		}
 		if m.Incomplete {
 			incomplete = append(incomplete, fmt.Sprintf("the mirror in %s lacks some entries", m.Path))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/units"
 )
 
 // Text formats the status for a terminal.
@@ -59,7 +60,7 @@ func (s *Status) Text() string {
 			fmt.Fprintf(&b, ": %d are missing", r.Missing)
 		}
 		if r.PerSec > 0 {
-			fmt.Fprintf(&b, ", %d a second, about %v to go", r.PerSec, time.Duration(r.ETA)*time.Second)
+			fmt.Fprintf(&b, ", %d a second, about %v to go", r.PerSec, units.Interval(time.Duration(r.ETA)*time.Second))
 		}
 	}
 	for _, g := range s.Growing {
@@ -75,5 +76,6 @@ func (s *Status) Text() string {
 		printable.Writef(&b, "\nhere     mounted at %s", strings.Join(s.Here, ", "))
 	}
 	fmt.Fprintf(&b, "\nmaps     osd %d, fs %d; %d instances fenced\n", s.OSDEpoch, s.FSEpoch, s.Fenced)
+	b.WriteString("see      `capstan health`, which also asks each daemon and may find more\n")
 	return b.String()
 }

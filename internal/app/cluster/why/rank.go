@@ -66,9 +66,9 @@ func (s *snapshot) recovery(r *mdsserver.Waits) []*Link {
 func (s *snapshot) rankWait(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) *Link {
 	what := w.What
 	if w.Lock != "" {
-		what += ", parked on the lock " + w.Lock
+		what += ", waiting for the lock " + w.Lock
 	} else if w.Stage != "answer" {
-		what += ", parked (" + w.Stage + ")"
+		what += ", waiting (" + w.Stage + ")"
 	}
 	if w.Tid != 0 {
 		what += fmt.Sprintf(" [request %s:%d]", w.Client, wire.Tid(w.Tid)&^wire.ReadTid)

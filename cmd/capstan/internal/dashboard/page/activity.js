@@ -57,10 +57,16 @@ export function waitsCard({ waits }) {
   ];
 }
 
+// withoutIds leaves out the numbers of requests, and those of inodes that a path follows or precedes.
+function withoutIds(text) {
+  const plain = text.replace(/ \[request [^\]]*\]| tid \d+/g, "");
+  return /(^|[ ("])\//.test(plain) ? plain.replace(/ (of )?ino 0x[0-9a-f]+/g, "") : plain;
+}
+
 function chain(link) {
   const on = link.on ?? [];
   return h("li", { class: on.length ? null : "cause" },
-    h("b", link.at), " ", link.what,
+    h("b", link.at), " ", h("span", { title: link.what }, withoutIds(link.what)),
     link.since_ms > 0 && [" ", h("span.age", duration(link.since_ms))],
     link.deadline_ms > 0 && h("span.muted", ` at most ${duration(link.deadline_ms)} more`),
     link.do && advice(link.do),

@@ -26,11 +26,19 @@ export function summary(state, connected) {
   ];
 }
 
+// mergeSlowOps keeps the first warning about slow operations, since one cause slows many daemons.
+function mergeSlowOps(warnings) {
+  const [first, ...others] = warnings.filter((w) => w.code === "SLOW_OPS");
+  if (!others.length) return warnings;
+  const merged = { ...first, what: `${first.what}; ${others.length} more daemons or mounts were slow` };
+  return warnings.filter((w) => !others.includes(w)).map((w) => (w === first ? merged : w));
+}
+
 export function healthCard({ health, status }) {
   if (status.error) {
     return [title("Health"), failure(status), advice("start a majority of the monitors; `capstan health` reports when they answer")];
   }
-  const warnings = health.value?.warnings ?? []; // causes come first
+  const warnings = mergeSlowOps(health.value?.warnings ?? []); // causes come first
   return [
     title("Health", status.value && daemons(status.value, health.value?.encryption)),
     warnings.slice(0, MAX_WARNINGS).map((w) => h("div.warning", { class: w.severity },

@@ -19,7 +19,7 @@ export function sharesCard({ shares }) {
     ["Notes", "text", (s) => s.problem],
   ];
   return [
-    title("Volumes and buckets", h("div.chips", amount(volumes, "volume"), removed > 0 && chip("unknown", `${count(removed)} being deleted`),
+    title(rows?.some((s) => s.kind === "purge") ? "Volumes, buckets and purges" : "Volumes and buckets", h("div.chips", amount(volumes, "volume"), removed > 0 && chip("unknown", `${count(removed)} being deleted`),
       amount(buckets, "bucket"), amount(uploads.unfinished, "unfinished upload"))),
     failure(shares),
     buckets > 0 && h("p", gateways ? ["S3 gateways: ", gateways.map((g, i) => [i > 0 && ", ", h("bdi", g)])] : "No S3 gateway is running."),

@@ -10,9 +10,9 @@ const NEAR_FULL = 0.85;
 const chip = (kind, text, detail) => h("span.chip", { class: kind, title: detail }, text);
 const hostButton = (name) => h("button.link", { "data-host": name, title: name }, name);
 
-function fullness({ used, total }) {
+function fullness({ used, total }, title = `${size(used)} used`) {
   const share = total > 0 ? used / total : 0;
-  return h("span.bar", { class: share >= NEAR_FULL ? "high" : null, vars: { share: share.toFixed(2) }, title: `${size(used)} used` }, percent(share));
+  return h("span.bar", { class: share >= NEAR_FULL ? "high" : null, vars: { share: share.toFixed(2) }, title }, percent(share));
 }
 
 // firstRows shows the head of a list, and says how long the rest is.
@@ -88,13 +88,22 @@ export function poolsCard({ storage }) {
   return [title("Pools"), firstRows(storage, columns, pools, "There are no pools."), ...pools.filter((p) => p.coding).map(codingLine)];
 }
 
+// tightestLimit shows the bytes or the files, whichever a user has more of their limit of.
+function tightestLimit(u) {
+  const share = (used, limit) => (limit ? used / limit : -1);
+  if (share(u.files, u.max_files) > share(u.bytes, u.max_bytes)) {
+    return [fullness({ used: u.files, total: u.max_files }, `${count(u.files)} files`), h("span.muted", " of files")];
+  }
+  return u.max_bytes ? fullness({ used: u.bytes, total: u.max_bytes }) : "no limit";
+}
+
 export function usersCard({ users }) {
   const columns = [
     ["User", "name", (u) => u.name],
     ["Directory", "name", (u) => u.path],
     ["Used", "num", (u) => size(u.bytes)],
     ["Files", "num", (u) => count(u.files)],
-    ["Of the limit", "num", (u) => (u.max_bytes ? fullness({ used: u.bytes, total: u.max_bytes }) : "no limit")],
+    ["Of the limit", "num", tightestLimit],
   ];
   const rows = steady("largest", users.value ?? [], (u) => u.name + u.path, (a, b) => a.bytes > 1.1 * b.bytes);
   return rows.length ? [title("Largest users"), failure(users), table(columns, rows)] : [];
