@@ -83,6 +83,14 @@ func (s *site) testPermissions(t *testing.T) {
 	}
 }
 
+// Both protocols show the quota of a directory below the share.
+func (s *site) testQuota(t *testing.T) {
+	address := s.gateways[0].IP
+	s.server.Must(fmt.Sprintf("install -d -o %d mnt/share/project && capstan quota set mnt/share/project --bytes 32MiB", userID))
+	succeed(t, s.outside.Run, smbclient(address)+" -c 'cd project; ls' | tee /dev/stderr | grep '32768 blocks of size 1024'")
+	succeed(t, s.outside.Run, "nfs-ls -s "+nfsURL(address, "project")+" | tee /dev/stderr | grep 'of *33554432 bytes free'")
+}
+
 func smbclient(address string) string {
 	return fmt.Sprintf("smbclient -s /dev/null -U %s%%%s //%s/share", userName, password, address)
 }

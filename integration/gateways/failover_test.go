@@ -101,8 +101,13 @@ func (s *site) lose(t *testing.T, lost, survivor *gateway) string {
 	f.write(0, []byte("before"))
 	f.must(sys.Call{Verb: sys.Fsync, FD: f.fd})
 
+	lost.Must("ip monitor address >addresses &")
 	began := time.Now()
 	lost.Unplug()
+	await(t, "the survivor to notice", func() (string, error) {
+		return survivor.run("grep 'dead count reached' /var/log/ctdb/log.ctdb")
+	})
+	t.Logf("the failure was noticed after %.0f s", time.Since(began).Seconds())
 	await(t, "the survivor to take the address", func() (string, error) {
 		return survivor.run(publicAddresses + " | grep -Fx " + address + " && ctdb nodestatus")
 	})
@@ -115,6 +120,9 @@ func (s *site) lose(t *testing.T, lost, survivor *gateway) string {
 	t.Logf("both clients worked after %.0f s", time.Since(began).Seconds())
 
 	await(t, "the lost gateway to drop its addresses", func() (string, error) { return lost.run("! " + publicAddresses) })
+	if added := lost.Must("grep -v '^Deleted' addresses | grep -o 'inet [0-9.]*' | sort -u"); strings.TrimSpace(strings.ReplaceAll(added, "inet "+address, "")) != "" {
+		t.Errorf("the leader that was cut off has taken an address: %s", added)
+	}
 	return filepath.Base(h.plain.dir) + "/locked"
 }
 

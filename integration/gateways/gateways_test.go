@@ -46,6 +46,7 @@ func TestGateways(t *testing.T) {
 	t.Run("locks", func(t *testing.T) { s.eachPair(t, testLocks) })
 	t.Run("flock", s.testFlock)
 	t.Run("permissions", s.testPermissions)
+	t.Run("quota", s.testQuota)
 	t.Run("sharemodes", s.testShareModes)
 	t.Run("tools", s.testTools)
 	t.Run("versions", s.testPreviousVersions)
