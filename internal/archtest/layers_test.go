@@ -97,7 +97,7 @@ func mayImport(from, to string) bool {
 	case source == app || oneOf(allowed[from]...):
 		return true
 	case pure: // much of base does I/O
-		return oneOf("internal/base/must", "internal/base/invariant", "internal/base/units")
+		return oneOf("internal/base/must", "internal/base/invariant", "internal/base/units", "internal/base/dirquota")
 	}
 	return target == base && !slices.Contains(standalone, from)
 }
