@@ -83,12 +83,14 @@ func (s *site) testPermissions(t *testing.T) {
 	}
 }
 
-// Both protocols show the quota of a directory below the share.
+// SMB shows the quota of a directory below the share. Ganesha asks only about the mountpoint.
 func (s *site) testQuota(t *testing.T) {
 	address := s.gateways[0].IP
 	s.server.Must(fmt.Sprintf("install -d -o %d mnt/share/project && capstan quota set mnt/share/project --bytes 32MiB", userID))
 	succeed(t, s.outside.Run, smbclient(address)+" -c 'cd project; ls' | tee /dev/stderr | grep '32768 blocks of size 1024'")
-	succeed(t, s.outside.Run, "nfs-ls -s "+nfsURL(address, "project")+" | tee /dev/stderr | grep 'of *33554432 bytes free'")
+	s.server.Must("capstan quota set mnt/share --bytes 512MiB")
+	defer s.server.Must("capstan quota set mnt/share --bytes 0")
+	succeed(t, s.outside.Run, "nfs-ls -s "+nfsURL(address, "project")+" | tee /dev/stderr | grep 'of *536870912 bytes free'")
 }
 
 func smbclient(address string) string {

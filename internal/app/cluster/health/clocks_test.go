@@ -22,7 +22,7 @@ func TestClocksAreComparedWithTheMonitors(t *testing.T) {
 	}
 	want := []string{
 		"the clock of mon.a is 1h ahead of that of mon.b",
-		"the clock of node7:/mnt is 1m0s behind that of mon.b",
+		"the clock of node7:/mnt is 1m behind that of mon.b",
 		"the clock of osd.0 is 3s ahead of that of mon.b",
 	}
 	if !slices.Equal(got, want) {
