@@ -128,7 +128,7 @@ func TestStatfsShowsTheQuotaOfTheRoot(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
 		w.Root.Quota.Assume(realm)
 		st := wire.Statfs{Total: 1 << 40, Avail: 200}
-		x := w.Go(nil, func(o *op.Op) error { return s.q.Limit(o, &st) })
+		x := w.Go(w.Root, func(o *op.Op) error { return s.q.Limit(o, w.Root, &st) })
 		s.grant(0)
 		x.Ends(nil)
 		ct.Equal(w, "statfs", st, wire.Statfs{Total: 1000, Avail: 200, Unavailable: 500})
