@@ -120,7 +120,7 @@ func (m *Mount) Close() error {
 func (m *Mount) Local(name string) (string, error) {
 	names := strings.FieldsFunc(name, func(c rune) bool { return c == '/' })
 	if name == "" || slices.Contains(names, "..") {
-		return "", fmt.Errorf("%q: give a path from the root of the file system, without ..", name)
+		return "", fmt.Errorf("%q: give a path from the root of the file system, without `..` in it", name)
 	}
 	below, inside := strings.CutPrefix(path.Clean("/"+name)+"/", strings.TrimSuffix(m.root, "/")+"/")
 	if !inside {
