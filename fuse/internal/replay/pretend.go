@@ -49,6 +49,7 @@ type scene struct {
 	standIn         uint64
 	isDir           bool
 	lastLink        bool
+	watched         bool // the event is for the watchers of the inode itself
 
 	sawPresent, sawAbsent atomic.Bool
 	refused               atomic.Bool  // see mayReplace
@@ -140,7 +141,8 @@ func (p *Pretender) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out
 		p.mount.NoteDropped(at)
 		return p.standInEntry(s.standIn, out)
 	}
-	if s.lastLink {
+	// A file that was deleted since had a link at this event. Without one, its watches would end here (W5).
+	if s.lastLink || s.watched && out.Nlink == 0 {
 		out.Nlink = 1
 	}
 	return fuse.OK

@@ -374,9 +374,9 @@ func (r *Replayer) replayInode(watched inotify.Handle, c wire.Change) (err error
 		}
 		return unix.Removexattr(pathfd.Name(fd), replayXattr)
 	case c.Kinds&wire.ChangeMovedTo != 0:
-		err = r.move(r.outside("to"), at, &scene{node: watched.Node})
+		err = r.move(r.outside("to"), at, &scene{node: watched.Node, watched: true})
 	}
-	return errors.Join(err, r.edit(at, &scene{node: watched.Node}, c), r.mount.DropName(at.Place))
+	return errors.Join(err, r.edit(at, &scene{node: watched.Node, watched: c.Kinds&wire.ChangeRemoved == 0}, c), r.mount.DropName(at.Place))
 }
 
 func (r *Replayer) edit(at entry, s *scene, c wire.Change) error {
