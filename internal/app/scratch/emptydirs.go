@@ -27,11 +27,12 @@ func disposable(dir, parent client.Description, depth int) bool {
 		!dirsettings.HasOwnXattrs(dir, parent, everyXattr)
 }
 
+var errRestrictedKey = errors.New("--empty-dirs needs a key without a path and without --root-squash, as a server has")
+
 // findShared notes the directories that volumes and buckets stand for. It needs a key for the root.
 func (p *Purge) findShared(ctx context.Context, c *vfs.Call) (err error) {
 	if len(components(c.RootPath)) > 0 || c.Client.SquashesRoot() {
-		p.warn("the key is restricted, so the empty directories of volumes and buckets are not recognized: exclude them")
-		return nil
+		return errRestrictedKey
 	}
 	if p.shared, err = volume.AdoptedDirs(ctx, c.Client); err != nil {
 		return err

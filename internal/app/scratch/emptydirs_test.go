@@ -7,7 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 func TestOnlyOldEmptyDirectoriesWithoutSettingsGo(t *testing.T) {
@@ -36,4 +38,17 @@ func TestOnlyOldEmptyDirectoriesWithoutSettingsGo(t *testing.T) {
 	if _, err := os.Stat(at("ann/job")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the job's directory: %v", err)
 	}
+}
+
+// Such a key cannot tell which empty directories belong to volumes and buckets.
+func TestEmptyDirectoriesNeedAnUnrestrictedKey(t *testing.T) {
+	s := newScene(t, files{"tree/old": ""})
+	treetest.Must(t, os.Chmod(s.dir, 0o755), os.Chmod(s.dir+"/tree", 0o777))
+	s.cutOff()
+	s.env = clustertest.ClientKey(t, wire.Identity{RootSquash: true})
+	s.purge.EmptyDirs = true
+	if err := s.run(t.Context()); !errors.Is(err, errRestrictedKey) {
+		t.Errorf("the purge has returned %v, want %v", err, errRestrictedKey)
+	}
+	s.expectOutcomes(outcomes{})
 }
