@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/internal/testkit/scene"
 	"github.com/capstan-fs/capstan/wire"
@@ -66,7 +67,8 @@ func TestVxattrsAreAsTheTableSays(t *testing.T) {
 	c := w.client()
 	d, f := c.mkdir(wire.RootIno, "d"), c.create(wire.RootIno, "f")
 	for _, v := range vxattrs {
-		c.must(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: wire.QuotaBytesXattr, Xval: []byte("1")})
+		c.must(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: wire.QuotaBytesXattr, Xval: []byte("2")})
+		c.must(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: dirquota.SoftBytesXattr, Xval: []byte("1")})
 		c.fails(&wire.Request{Op: wire.OpGetvxattr, Ino: f, Xname: v.name}, eNODATA)
 		if got := c.must(&wire.Request{Op: wire.OpGetvxattr, Ino: d, Xname: v.name}).Value; len(got) == 0 {
 			t.Errorf("%s has no value", v.name)

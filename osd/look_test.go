@@ -16,7 +16,7 @@ func TestASlowWriteNamesItsStage(t *testing.T) {
 		{"replica", "osd.2", func(w *trio) { w.frozen[2] = true }, func(w *trio) { w.frozen[2] = false }},
 		{"replica", "osd.1", func(w *trio) { w.stuck[1] = true }, func(w *trio) { w.stuck[1] = false }},
 		{"log", "osd.0's own log", func(w *trio) { w.stuck[0] = true }, func(w *trio) { w.stuck[0] = false }},
-		{"peering", "since interval 2 they are osd.0 and [osd.1]", func(w *trio) { w.frozen[2] = true }, func(w *trio) {
+		{"peering", "it is now on osd.0 and [osd.1]", func(w *trio) { w.frozen[2] = true }, func(w *trio) {
 			for _, o := range w.osds[:2] {
 				o.Step(&Event{Kind: EvMap, Now: w.now, Map: testMap(2, 2, 0, 0, 1)})
 			}
