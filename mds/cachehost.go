@@ -8,10 +8,14 @@ import (
 // cacheHost implements cache.Host.
 type cacheHost struct{ *Rank }
 
-func (r cacheHost) Added(in *cache.Inode)    { r.placer.NoteXattrs(in) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
 func (r cacheHost) Released(in *cache.Inode) { r.strays.Consider(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
+
+func (r cacheHost) Added(in *cache.Inode) {
+	r.placer.NoteXattrs(in)
+	r.mover.Found(in)
+}
 
 func (r cacheHost) Dropped(ino wire.Ino) {
 	r.subtrees.Shortcuts.Dropped(ino)

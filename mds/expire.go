@@ -83,7 +83,7 @@ func (r *Rank) tables() *record.Tables {
 	t.Parts = append(t.Parts, r.sessions.Marks.HeadRows()...)
 	t.Parts = append(t.Parts, r.audit.HeadRows()...)
 	t.Sessions = r.sessions.Records()
-	t.Owing = append(r.stats.Pending(), r.caps.Sizes.Uncertain()...)
+	t.Owing = append(append(r.stats.Pending(), r.caps.Sizes.Uncertain()...), r.mover.Files()...)
 	for _, m := range r.subtrees.Sorted() {
 		t.Moves = append(t.Moves, m.Subtree)
 	}

@@ -57,6 +57,9 @@ type Gauges struct {
 	Watches                        int
 	WatchedChanges, WatchOverflows uint64 // since the rank started
 	Audit                          auditlog.Status
+
+	FilesMoving              int    // that may have objects in two pools
+	FilesMoved, MovesGivenUp uint64 // since the rank started
 }
 
 // Gauges counts what the rank has in memory.
@@ -84,6 +87,10 @@ func (r *Rank) Gauges() Gauges {
 	g.Watches = watches.Subscriptions
 	g.WatchedChanges, g.WatchOverflows = watches.Changes, watches.Overflows
 	g.Audit = r.audit.Status()
+	moves := r.mover.Counts()
+	g.FilesMoving = moves.Moving
+	g.FilesMoved = moves.Moved
+	g.MovesGivenUp = moves.GivenUp
 	g.JournalBytes = r.log.Size()
 	return g
 }

@@ -34,6 +34,7 @@ func (r *Rank) initRequests() {
 			Default: wire.PlainLayout(r.cfg.DataPool, r.cfg.ObjectSize)},
 		Recreated: func(s *sessions.Session, in *cache.Inode) { r.recovery.Recreated(s, in) }}
 	r.ops.Register()
+	r.initPoolMoves()
 }
 
 func (r *Rank) unlinked(in, dir *cache.Inode) {

@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/losses"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
+	"github.com/capstan-fs/capstan/mds/internal/mover"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/ops"
@@ -94,6 +95,7 @@ type Rank struct {
 	names     *namespace.Tree
 	strays    *namespace.Strays
 	truncator *purge.Truncator
+	mover     *mover.Mover
 	txns      *crossrank.Manager
 	ops       *ops.Server
 	delegate  *delegate.Service

@@ -49,7 +49,12 @@ func (r *Rank) setState(s clustermap.RankState) {
 // recoveryHost implements recovery.Host.
 type recoveryHost struct{ *Rank }
 
-func (r recoveryHost) Replayed() { r.stats.Recover() }
+func (r recoveryHost) Replayed() {
+	r.stats.Recover()
+	for _, in := range r.cache.Recovering() {
+		r.mover.Found(in)
+	}
+}
 
 func (r recoveryHost) Resolve(done func()) {
 	r.txns.Resolve(done)

@@ -62,6 +62,7 @@ func (r *Rank) dispatch(ev *Event) {
 		r.tick()
 	case Blocklisted:
 		r.sessions.Blocklisted(ev.Instance, ev.Epoch)
+		r.mover.Fenced(ev.Instance)
 	case Maps:
 		r.onMaps(ev.OSDMap, ev.FSMap)
 	case FromPeer:
@@ -144,6 +145,7 @@ func (r *Rank) background() {
 		r.truncator.Run(r.log.Durable())
 		r.settle()
 	}
+	r.mover.Run()
 	r.quotas.Census.Run()
 	r.settleIf(r.stats.Run())
 	r.runSnapshots()

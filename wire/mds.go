@@ -263,12 +263,15 @@ const (
 	OpReadReplica
 	// OpWatch subscribes to the changes of Ino and of its entries, and gives Reply.Fragments.
 	OpWatch
+
+	// OpPoolMove is a step in moving the data of Ino to another pool. It takes Xval and gives Reply.Value.
+	OpPoolMove
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
 	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit",
-	"snap-group", "read-replica", "watch"}
+	"snap-group", "read-replica", "watch", "pool-move"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -282,7 +285,7 @@ func (o Op) String() string {
 func (o Op) Mutates() bool {
 	switch o {
 	case OpCreate, OpMkdir, OpMknod, OpSymlink, OpLink, OpUnlink, OpRmdir, OpRename, OpSetattr, OpSetxattr, OpRmxattr, OpTmpfile,
-		OpUnlinkUnused, OpClone:
+		OpUnlinkUnused, OpClone, OpPoolMove:
 		return true
 	}
 	return false

@@ -28,7 +28,7 @@ var allowed = map[string][]string{
 		"internal/base/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap",
 		"wire", "mds/filelock", "mds/balancer", "internal/base/agenda", "internal/base/chain",
 		"internal/base/wrong", "internal/base/watch", "internal/base/owners", "internal/rankjournal", "internal/base/sessiontable",
-		"internal/base/dirquota",
+		"internal/base/dirquota", "internal/base/layers",
 	},
 	"internal/rankjournal": {"journal", "wire"}, // outside mds/internal, since fsck reads journals too
 	"mds/filelock":         {"wire", "internal/base/wrong"},

@@ -11,7 +11,7 @@ var clientComponents = []string{
 	"op",
 	"objio session pace kernelstate",
 	"buffer snapio changestate prefetchstate",
-	"inode",
+	"inode poolcopy",
 	"request loss usage",
 	"capability atime permission filelock",
 	"dormant borrow watch",

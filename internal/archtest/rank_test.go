@@ -14,7 +14,7 @@ var rankLayers = []string{
 	"replica rstat census snaptable cover holds",
 	"confine claims sessions issuer recall losses",
 	"request ranktest guard deadlock locksvc quota readreplica watches audit",
-	"namespace ancestry twophase crossrank layout ops delegate",
+	"namespace ancestry twophase crossrank layout ops mover delegate",
 	"migrate distribute placement newdirs rebalance retire",
 	"snapvisit cut snapread snaptrim snapadmin",
 	"standby recovery diag accounting",
@@ -23,7 +23,7 @@ var rankLayers = []string{
 var rankLeaves = []string{"caps", "clustermap", "journal", "locker", "wire", "mds/balancer", "mds/filelock",
 	"internal/base/agenda", "internal/base/chain", "internal/base/watch", "internal/base/usage", "internal/base/xattr",
 	"internal/base/lostdata", "internal/base/auditlog", "internal/base/sessiontable",
-	"internal/base/owners", "internal/base/userxattr", "internal/rankjournal"}
+	"internal/base/owners", "internal/base/userxattr", "internal/rankjournal", "internal/base/poolmove", "internal/base/layers"}
 
 func init() {
 	below := slices.Clone(rankLeaves)

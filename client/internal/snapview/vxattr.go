@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -33,6 +34,8 @@ func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
 		return fmt.Append(nil, n.snap.id), nil
 	case name == wire.SnapInoXattr:
 		return fmt.Append(nil, uint64(n.stat().Ino)), nil
+	case name == userxattr.SnapVersion && !n.isDir():
+		return fmt.Append(nil, n.stat().Attr.Change, moveMarks(n.stat())), nil
 	case name == wire.SnapTimeXattr:
 		return fmt.Appendf(nil, "%d.%09d", n.snap.created.Sec, n.snap.created.Nsec), nil
 	case name == wire.SnapKeptXattr && n.up == nil:
@@ -172,9 +175,20 @@ func (v *View) changedNames(o *op.Op, n *node, other wire.SnapID, add func(strin
 	return v.readAll(o, n.snap, unshared, wire.SnapRequest{}, collect)
 }
 
+// moveMarks counts the empty origins by which the rank shows that a file has been moved to another pool.
+// Each move changes their number.
+func moveMarks(st *wire.InodeStat) (n int) {
+	for _, o := range st.Origins {
+		if o.Snap == 0 {
+			n++
+		}
+	}
+	return n
+}
+
 // changedRanges gives "OFFSET END" for each run of changed objects. Data that is not in the file's own
-// objects is described as "inline HASH" or "origin SIZE", which is the same in both snapshots unless it
-// has changed.
+// objects is described as "inline HASH", "origin SIZE" or "pool ID", which is the same in both snapshots
+// unless it has changed.
 func (v *View) changedRanges(o *op.Op, n *node, other wire.SnapID, add func(string) error) (err error) {
 	st := n.stat()
 	if n.guessed() { // it differs from every version that can be read
@@ -185,6 +199,9 @@ func (v *View) changedRanges(o *op.Op, n *node, other wire.SnapID, add func(stri
 	}
 	for i := 0; i < len(st.Origins) && err == nil; i++ {
 		err = add(fmt.Sprint("origin ", st.Origins[i].Size))
+	}
+	if err == nil && moveMarks(st) > 0 {
+		err = add(fmt.Sprint("pool ", st.FileLayout().Pool))
 	}
 	layout, osds, run := st.FileLayout(), v.OSDs, extent.Range{}
 	opt := objecter.Options{Barrier: v.Sessions.Barrier(), Ticket: st.Ticket, Snap: n.snap.id, Other: other}

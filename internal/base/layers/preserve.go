@@ -41,6 +41,9 @@ func Preserve(s Store, name string, h Head, keep *wire.Keep, muts []wire.ObjOp) 
 	}
 	h.Removed = removes
 	if removes {
+		if keep != nil {
+			f.inheritCharge(keep.Roots)
+		}
 		return f.finish(), withRecord(f.shrink(name)), nil
 	}
 	if adds && size == 0 {

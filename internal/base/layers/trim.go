@@ -50,6 +50,7 @@ func Trim(s Store, name string, h Head, id, older wire.SnapID, mayCopy bool) ([]
 	if err := heir.inherit(source, &l); err != nil {
 		return nil, err
 	}
+	heir.inheritCharge(l.Roots)
 	var muts []wire.ObjOp
 	if h.Removed && wasNewest {
 		muts = heir.shrink(name)

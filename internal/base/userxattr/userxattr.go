@@ -71,3 +71,7 @@ func (a Amount) Enforced(now time.Time) uint64 {
 	}
 	return a.Limit
 }
+
+// SnapVersion has two numbers for a file in a snapshot. The first rises before any change of its data, and
+// the second differs after each move to another pool.
+const SnapVersion = "ceph.snap.version"

@@ -97,6 +97,9 @@ func (p *peer) checkContents(m wire.Message) *denial {
 		if (m.Op == wire.OpSetxattr || m.Op == wire.OpRmxattr) && m.InodeFlags == nil && !p.maySet(m.Xname) {
 			return p.deny(syscall.EPERM, "may not change the xattr %.64q", m.Xname)
 		}
+		if m.Op == wire.OpPoolMove && !p.maySet(wire.FileLayoutXattr) {
+			return p.deny(syscall.EPERM, "may not move files between pools")
+		}
 		if !p.maySeeSnapshots(m) {
 			return p.deny(syscall.EACCES, "has no ticket for that part of a snapshot")
 		}

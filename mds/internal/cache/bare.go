@@ -103,7 +103,6 @@ func (c *Cache) loadBare(dn *Dentry, e uint32, val []byte) error {
 		return fmt.Errorf("its record does not hold inode %v", dn.ino)
 	}
 	in := c.install(&rec)
-	c.host.Added(in) // it may have been a stub
 	dn.in, in.primary, dn.indexed = in, dn, true
 	dn.dir.resident++
 	c.loose.remove(dn)

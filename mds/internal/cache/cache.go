@@ -140,6 +140,7 @@ func (c *Cache) install(rec *record.Dentry) *Inode {
 	}
 	in.Rec, in.stub = rec.Inode.Cached(), false
 	c.account(in)
+	c.host.Added(in)
 	return in
 }
 

@@ -239,6 +239,11 @@ func (l *Ledger) any(match func(*record.Absence) bool) bool {
 	return false
 }
 
+// AnyStanding reports whether an absence matches for which something may be reclaimed.
+func (l *Ledger) AnyStanding(match func(*record.Absence) bool) bool {
+	return l.any(func(a *record.Absence) bool { return l.Stands(a) && match(a) })
+}
+
 // Awaits reports whether a client that this rank has evicted is still expected back.
 func (l *Ledger) Awaits(now int64) bool {
 	return l.any(func(a *record.Absence) bool { return a.Local && now < a.Awaited })

@@ -111,6 +111,9 @@ func (c *Caps) contentVersion(in *cache.Inode, s *sessions.Session, shown *wire.
 	for _, t := range [...]wire.Time{v.Btime, v.Ctime} {
 		id = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(id, uint64(t.Sec)), t.Nsec)
 	}
+	if moves := v.Moved().Count; moves > 0 { // a fetch from the old pool may have found its object removed
+		id = binary.BigEndian.AppendUint64(id, moves)
+	}
 	times := fnv.New64a()
 	times.Write(id)
 	return times.Sum64()>>1 + v.Change

@@ -92,6 +92,9 @@ func (z *Sizes) noteWriters(in *cache.Inode, written bool) {
 		}
 		a := absences.Of(g.Session)
 		barriers = append(barriers, absences.BarrierOf(a))
+		if a != nil && a.Fence != 0 {
+			in.Rec.NoteAbandoned(a.Fence)
+		}
 		if a != nil && in.IsStray() {
 			absences.Keep(in, g.Session)
 		} else if a != nil && a.Heir == 0 {
@@ -124,6 +127,9 @@ func (z *Sizes) recoverMtime(in *cache.Inode, size uint64) {
 func (z *Sizes) probeMapping(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
 	if in.IsReg() && rec.Mapped && KnowsSnapshots(s) {
 		PruneRanges(in) // an unused one would move the mtime
+		if a := z.Sessions.Absences.Of(s.ID()); a != nil && a.Fence != 0 {
+			in.Rec.NoteAbandoned(a.Fence)
+		}
 		z.probe(in)
 	}
 }

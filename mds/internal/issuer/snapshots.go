@@ -97,6 +97,10 @@ func showLayout(s *sessions.Session, v *record.Inode, st *wire.InodeStat) {
 	}
 	if st.Origins = v.Snapshots().Origins; len(st.Origins) == 0 {
 		st.Origins = nil
+		if v.Moved().WasClone && KnowsSnapshots(s) {
+			// A client keeps the origins that it has cached until it gets others. This one provides nothing.
+			st.Origins = []wire.Origin{{Ino: v.Ino}}
+		}
 	} else if !KnowsSnapshots(s) {
 		return
 	}

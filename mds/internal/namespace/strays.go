@@ -54,7 +54,7 @@ func (s *Strays) Extent(in *cache.Inode) uint64 {
 
 func (s *Strays) Unused(in *cache.Inode) bool {
 	return !in.Dropped() && !in.Purging && in.IsStray() && in.Pins() == 0 && !in.Held() && !in.Busy() &&
-		!s.sessions.Absences.Keeps(in)
+		!s.sessions.Absences.Keeps(in) && !in.Rec.Moving()
 }
 
 func (s *Strays) Claim(in *cache.Inode) uint64 {

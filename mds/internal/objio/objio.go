@@ -62,12 +62,31 @@ func (c *Client) RaiseBarrier(e wire.Epoch) { c.barrier = max(c.barrier, e) }
 // Do starts ops on obj. A mutation waits until the journal is durable up to after (ES3, WA). It
 // also follows all earlier mutations, which keeps those of one object in order.
 func (c *Client) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done Done) {
+	c.do(after, obj, ops, nil, done)
+}
+
+// WithKeep returns a Store that passes the Keep of each mutation through adjust.
+func (c *Client) WithKeep(adjust func(*wire.Keep) *wire.Keep) Store { return adjusting{c, adjust} }
+
+type adjusting struct {
+	client *Client
+	adjust func(*wire.Keep) *wire.Keep
+}
+
+func (a adjusting) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done Done) {
+	a.client.do(after, obj, ops, a.adjust, done)
+}
+
+func (c *Client) do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, adjust func(*wire.Keep) *wire.Keep, done Done) {
 	c.token++
 	c.pending[c.token] = done
 	op := Op{Token: c.token, Obj: obj, Ops: ops, Barrier: c.barrier}
 	mutates := slices.ContainsFunc(ops, func(o wire.ObjOp) bool { return o.Kind.Mutates() })
 	if mutates && c.Keep != nil {
 		op.Keep = c.Keep(obj.Name)
+	}
+	if adjust != nil {
+		op.Keep = adjust(op.Keep)
 	}
 	if !mutates || !c.held.Hold(op, after, c.log.Durable()) {
 		c.Deliver(op)

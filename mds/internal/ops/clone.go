@@ -50,6 +50,8 @@ func (s clone) Apply(q *request.Request) errno.Code {
 		return errno.EPERM
 	case rec.Size+rec.Reach != 0 || len(earlier) > 0 && !slices.EqualFunc(earlier, q.Origins, sameFile):
 		return errno.ENOTEMPTY
+	case rec.Moving():
+		return errno.EBUSY // its objects in another pool are about to be removed
 	case slices.ContainsFunc(in.Caps.All(), func(c *caps.Record) bool { return !issuer.KnowsSnapshots(s.Requests.Sessions.Find(c.Client)) }):
 		return errno.EBUSY // it would read zeros by the layout that it has cached
 	case !progress.begun:

@@ -67,6 +67,9 @@ func (s setlayout) Apply(q *request.Request) errno.Code {
 		s.CommitAttrs(q)
 		return s.ReplyAttrs(q)
 	}
+	if in.Rec.Moving() {
+		return errno.EBUSY // its objects in another pool are about to be removed
+	}
 	for _, rec := range in.Caps.All() {
 		if holder := s.Requests.Sessions.Get(rec.Client); holder != nil && !understands(holder, l) {
 			return errno.EBUSY // it would keep the layout that it has cached

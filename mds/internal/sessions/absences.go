@@ -231,3 +231,13 @@ func (x *Absences) MayRelock(s *Session, in *cache.Inode, lock wire.FileLock) bo
 	a := x.InheritedBy(s)
 	return x.ledger.Stands(a) && x.ledger.MayRelock(a, in.Ino(), lock)
 }
+
+// Claims reports whether an absent client may return with data or locks for a file.
+func (x *Absences) Claims(in *cache.Inode) bool {
+	writers := in.Rec.Abandoned()
+	return x.ledger.AnyStanding(func(a *record.Absence) bool {
+		wrote := writers.First != 0 && writers.First <= a.Fence && a.Fence <= writers.Last
+		_, locked := slices.BinarySearch(a.Locked, in.Ino())
+		return (wrote || locked) && !in.Rec.ChangedSince(a.Fence) && !x.t.fencedByOperator(a.Instance)
+	})
+}

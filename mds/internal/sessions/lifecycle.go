@@ -92,6 +92,9 @@ func (t *Table) retryOpens() {
 // Disconnected reports that a transport has ended. The client may be alive, so its session stays
 // until it misses a revoke or times out.
 func (t *Table) Disconnected(id uint64) {
+	if s := t.Get(id); s != nil {
+		s.disconnected = true
+	}
 	t.earlyOpens = slices.DeleteFunc(t.earlyOpens, func(m OpenRequest) bool { return m.ID == id })
 }
 

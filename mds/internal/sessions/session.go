@@ -70,11 +70,13 @@ type Session struct {
 	resume  *wire.SessionResume // waits for the fence of Instance
 	blocked Blocked
 
-	heardAt    int64       // its last message
-	excusedAt  int64       // see Table.excuseOutage
-	wanted     bool        // see Table.Want
-	unmarkedAt journal.Pos // no renewal is acknowledged before the end of its mark is durable
-	termEnd    int64       // see Table.BeginLockTerm
+	heardAt   int64 // its last message
+	excusedAt int64 // see Table.excuseOutage
+	wanted    bool  // see Table.Want
+
+	disconnected bool        // its transport has ended, and no message has come since
+	unmarkedAt   journal.Pos // no renewal is acknowledged before the end of its mark is durable
+	termEnd      int64       // see Table.BeginLockTerm
 
 	evictReason string
 	fence       wire.Epoch  // of the map that has blocklisted the client

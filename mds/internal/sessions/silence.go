@@ -10,6 +10,9 @@ func (s *Session) Missing() bool {
 	return s != nil && sessiontable.Ranks.Moves(s.life, sessiontable.OnWanted)
 }
 
+// Reachable reports whether the client can be expected to answer. s may be nil.
+func (s *Session) Reachable() bool { return s.Alive() && s.State() == Open && !s.disconnected }
+
 // Missing lists those sessions. The caller must not change the list.
 func (t *Table) Missing() []*Session { return t.missing }
 
@@ -31,6 +34,7 @@ func (t *Table) Heard(s *Session) {
 	t.excuseOutage(s.heardAt)
 	s.heardAt = t.Env.Now
 	s.wanted = false
+	s.disconnected = false
 }
 
 // excuseOutage follows a message of a client that was last heard at leftAt. If that was away, the sessions

@@ -236,10 +236,22 @@ func (x *read) fill(e *wire.SnapEntry, encoded []byte) wire.Rank {
 	e.Denied = !isFrag && x.policy.Hides(confine.Inode{Mode: v.Mode, UID: v.UID, GID: v.GID, HasACL: v.HasACL()})
 	if v.Mode&record.ModeType == record.ModeReg && !e.Denied && !v.Guessed() {
 		e.Stat.InlineData, e.Stat.Origins = v.Inline(), v.Snapshots().Origins
+		e.Stat.Origins = append(e.Stat.Origins, moveMarks(&v)...)
 		e.Stat.SetFileLayout(v.Layout())
 	}
 	if x.Layouts != nil && !e.Denied && !isFrag {
 		x.addSettings(e, &v)
 	}
 	return wire.NoRank
+}
+
+// moveMarks are origins that provide nothing, and whose number changes with each move to another pool. Only
+// the objects of one pool can be compared between two snapshots. Mounts of all releases take a file whose
+// origins differ for changed throughout.
+func moveMarks(v *record.Inode) []wire.Origin {
+	moves := v.Moved().Count
+	if moves == 0 {
+		return nil
+	}
+	return slices.Repeat([]wire.Origin{{Ino: v.Ino}}, int(1+(moves-1)%wire.MaxOrigins))
 }

@@ -4,11 +4,11 @@ package snaptrim
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/agenda"
+	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
@@ -42,11 +42,12 @@ func (s *Sweeper) Usage(ids []wire.SnapID, done func(bytes map[wire.SnapID]uint6
 	s.sum(ids, func(wire.ListedLayer) bool { return true }, done)
 }
 
-// OwnUsage leaves out the layers that were kept only in doubt, which may be of anybody's files.
+// OwnUsage leaves out the layers that were kept only in doubt, which may be of anybody's files,
+// and those of files that were moved to another pool.
 func (s *Sweeper) OwnUsage(ids []wire.SnapID, done func(bytes map[wire.SnapID]uint64, err error)) {
 	s.sum(ids, func(l wire.ListedLayer) bool {
 		row := s.Table.Get(l.Snap)
-		return row != nil && slices.Contains(l.Roots, row.Root)
+		return row != nil && layers.Charges(l.Roots, row.Root)
 	}, done)
 }
 
