@@ -40,6 +40,7 @@ const (
 	RstatStale       Code = "RSTAT_STALE"
 	DataOrphan       Code = "DATA_ORPHAN"
 	DataBeyond       Code = "DATA_BEYOND_SIZE"
+	DataOtherPool    Code = "DATA_IN_OTHER_POOL"
 	DataLost         Code = "DATA_LOST"
 	CutForgotten     Code = "CUT_FORGOTTEN"
 	IndexWrong       Code = "INDEX_WRONG"
@@ -89,6 +90,7 @@ var Codes = []CodeInfo{
 	{RstatStale, "A parent has stale statistics and no update is pending.", "propagate them to the root"},
 	{DataOrphan, "Data objects have no inode.", "recover them as /lost+found/NUMBER"},
 	{DataBeyond, "A file has data past its size and every write range.", "truncate it, saving the bytes in the undo log"},
+	{DataOtherPool, "A file has objects in a pool that its layout does not name.", "give it that pool if its own has no data; remove them if its own has as much"},
 	{DataLost, "Data of a file was in a lost PG or in lost shards. Reads of it fail with EIO; `capstan damage ls` has the ranges.", ""},
 	{CutForgotten, "A truncate was left unfinished.", "finish it"},
 	{IndexWrong, "An inode's index entry is wrong, so its file handles go stale.", "rewrite it"},

@@ -48,10 +48,13 @@ func (m *Model) checkData() {
 		if h.dir.isStray(m) || m.sparesDir(h.dir.ino) {
 			continue // being purged, or in use
 		}
+		if m.checkOtherPools(h) {
+			continue
+		}
 		limit, layout := top(in), layoutOf(in)
 		var over []Block
 		for _, b := range blocks {
-			if layout.FileEnd(b.Index, b.Size) > limit {
+			if b.Pool != mds.OtherPoolOf(in) && layout.FileEnd(b.Index, b.Size) > limit {
 				over = append(over, b)
 			}
 		}
@@ -85,6 +88,9 @@ func (m *Model) guessLayout(blocks []Block) wire.Layout {
 	l := wire.PlainLayout(m.p.DataPool, m.p.ObjectSize)
 	for _, b := range blocks {
 		l = wire.PlainLayout(b.Pool, max(l.ObjectSize, uint32(b.Size)))
+	}
+	if len(blocks) > 0 {
+		l.Pool, _ = fullestPool(blocks) // the file may have been moving
 	}
 	return l
 }

@@ -92,7 +92,11 @@ func (m *Model) soundBlock(in *inode, b Block) bool {
 		return true
 	}
 	home := in.home()
-	return home != nil && (home.dir.IsStrayDir() || layoutOf(home.rec.Inode).FileEnd(b.Index, b.Size) <= top(home.rec.Inode))
+	if home == nil || home.dir.IsStrayDir() {
+		return home != nil
+	}
+	layout := layoutOf(home.rec.Inode)
+	return b.Pool == layout.Pool && layout.FileEnd(b.Index, b.Size) <= top(home.rec.Inode)
 }
 
 func (in *inode) indexedAt(home *deferredName) bool {

@@ -49,12 +49,17 @@ func (l *live) lacksHold(ctx context.Context, h hold) (bool, error) {
 
 // lacksAny reports whether a clone lacks a hold or a row.
 func (l *live) lacksAny(ctx context.Context, clone wire.Ino, origins []wire.Origin) (bool, error) {
-	for _, o := range origins {
+	for _, o := range providing(origins) {
 		if lacks, err := l.lacksHold(ctx, hold{o.Snap, clone}); lacks || err != nil || l.table.Get(o.Snap) == nil {
 			return true, err
 		}
 	}
 	return false, nil
+}
+
+// providing leaves out the origins that a truncation or a move to another pool has emptied.
+func providing(origins []wire.Origin) []wire.Origin {
+	return slices.DeleteFunc(slices.Clone(origins), func(o wire.Origin) bool { return o.Size == 0 })
 }
 
 // findGaps reads all directories and snapshots. l must have listed the pools.
@@ -89,7 +94,7 @@ func (l *live) findGaps(ctx context.Context, prog Progress) (*snapshotGaps, erro
 		if err != nil {
 			return nil, err
 		}
-		for _, o := range origins {
+		for _, o := range providing(origins) {
 			g.holds[hold{o.Snap, rec.Ino}] = nil
 		}
 		g.paths[rec.Ino] = inv.pathsOf(ctx, at, rec)[0].path
@@ -112,7 +117,7 @@ func (l *live) addClonesOfSnapshots(ctx context.Context, prog Progress, g *snaps
 			return
 		}
 		g.paths[f.stat.Ino] = f.path
-		for _, o := range f.stat.Origins {
+		for _, o := range providing(f.stat.Origins) {
 			h := hold{o.Snap, f.stat.Ino}
 			g.holds[h] = keepAlso(g.holds[h], f.row)
 		}

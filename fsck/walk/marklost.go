@@ -92,19 +92,29 @@ func (x *fileExtent) addSnapshot(row *wire.Snapshot, size uint64) {
 	x.first = min(cmp.Or(x.first, row.ID), row.ID)
 }
 
+// copyID names the objects of a file in one pool. After a move, its snapshots still read those in another.
+type copyID struct {
+	ino  wire.Ino
+	pool uint32
+}
+
+func (a copyID) compare(b copyID) int {
+	return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.pool, b.pool))
+}
+
 // marker finds the files that had objects in lost PGs. It needs about 150 bytes for each.
 type marker struct {
 	*live
 	lost      losses
-	files     map[wire.Ino]*fileExtent
-	unwritten map[wire.Ino]bool
+	files     map[copyID]*fileExtent
+	unwritten map[copyID]bool
 	unsure    bool // a snapshot could not be read whole
 }
 
 // markLost marks what the lost PGs lack of each file, in its snapshots too, and counts those objects.
 // If only is not nil, it looks at these live files alone.
 func (l *live) markLost(ctx context.Context, prog Progress, lost losses, only map[wire.Ino]bool) (int, error) {
-	m := &marker{live: l, lost: lost, files: map[wire.Ino]*fileExtent{}, unwritten: map[wire.Ino]bool{}}
+	m := &marker{live: l, lost: lost, files: map[copyID]*fileExtent{}, unwritten: map[copyID]bool{}}
 	if err := m.findLive(ctx, prog, only); err != nil {
 		return 0, err
 	}
@@ -114,18 +124,18 @@ func (l *live) markLost(ctx context.Context, prog Progress, lost losses, only ma
 		}
 	}
 	var marked, done atomic.Int64
-	inos := slices.DeleteFunc(slices.Sorted(maps.Keys(m.files)), func(ino wire.Ino) bool { return m.unwritten[ino] })
-	err := each(ctx, inos, func(ctx context.Context, ino wire.Ino) error {
-		x := m.files[ino]
-		for index := range lost.indexes(ino, x.layout, max(x.end, x.kept)) {
-			if err := m.mark(ctx, ino, index, x); err != nil {
+	copies := slices.DeleteFunc(slices.SortedFunc(maps.Keys(m.files), copyID.compare), func(id copyID) bool { return m.unwritten[id] })
+	err := each(ctx, copies, func(ctx context.Context, id copyID) error {
+		x := m.files[id]
+		for index := range lost.indexes(id.ino, x.layout, max(x.end, x.kept)) {
+			if err := m.mark(ctx, id.ino, index, x); err != nil {
 				return err
 			}
 			marked.Add(1)
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		prog("marking lost data", int(done.Add(1)), len(inos))
+		prog("marking lost data", int(done.Add(1)), len(copies))
 		return nil
 	})
 	return int(marked.Load()), err
@@ -137,10 +147,11 @@ func (m *marker) touches(ino wire.Ino, layout wire.Layout, end uint64, origins [
 }
 
 func (m *marker) file(ino wire.Ino, layout wire.Layout) *fileExtent {
-	if m.files[ino] == nil {
-		m.files[ino] = &fileExtent{layout: layout}
+	id := copyID{ino, layout.Pool}
+	if m.files[id] == nil {
+		m.files[id] = &fileExtent{layout: layout}
 	}
-	return m.files[ino]
+	return m.files[id]
 }
 
 func (m *marker) findLive(ctx context.Context, prog Progress, only map[wire.Ino]bool) error {
@@ -163,7 +174,7 @@ func (m *marker) findLive(ctx context.Context, prog Progress, only map[wire.Ino]
 		now := extentOf(rec.Inode)
 		x := m.file(rec.Ino, now.layout)
 		x.size, x.end = now.size, now.end
-		m.unwritten[rec.Ino] = isUnwrittenClone(rec.Inode, origins)
+		m.unwritten[copyID{rec.Ino, now.layout.Pool}] = isUnwrittenClone(rec.Inode, origins)
 		m.addOrigins(now.layout, origins)
 	}
 	return nil
@@ -180,11 +191,18 @@ func (m *marker) addOrigins(layout wire.Layout, origins []wire.Origin) {
 
 func (m *marker) findInSnapshots(ctx context.Context, prog Progress) error {
 	match := func(st *wire.InodeStat) bool {
-		return len(st.InlineData) == 0 && m.touches(st.Ino, st.FileLayout(), st.Attr.Size, st.Origins)
+		return slices.ContainsFunc(m.dataPools(), func(pool uint32) bool { // a later snapshot may have it in any
+			layout := st.FileLayout()
+			layout.Pool = pool
+			return m.touches(st.Ino, layout, st.Attr.Size, st.Origins)
+		})
 	}
 	return m.eachSnapshotFile(ctx, prog, match, func(f snapFile) {
 		if f.stat == nil {
 			m.unsure = true
+			return
+		}
+		if len(f.stat.InlineData) > 0 {
 			return
 		}
 		m.file(f.stat.Ino, f.stat.FileLayout()).addSnapshot(f.row, f.stat.Attr.Size)

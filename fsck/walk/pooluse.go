@@ -52,6 +52,7 @@ func FindPoolUse(ctx context.Context, o SnapshotObjects, p fsck.Params, pool uin
 		}
 	}
 	damaged := len(inv.hurt) > 0
+	// This misses the files that have only moved there since an earlier snapshot. Their objects are counted.
 	inPool := func(st *wire.InodeStat) bool { return st.FileLayout().Pool == pool && past.Add(1) <= maxPoolUsers }
 	err = l.eachSnapshotFile(ctx, prog, inPool, func(f snapFile) {
 		damaged = damaged || f.stat == nil

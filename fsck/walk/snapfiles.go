@@ -28,11 +28,13 @@ type matches struct {
 }
 
 // snapSearch finds files in all snapshots. It reads the first snapshot of each directory whole, and of
-// each later one only the directories that have changed.
+// each later one only the directories that have changed. A move to another pool changes no directory. So
+// with several pools it also reads those with matches again, and match must not depend on a file's pool.
 type snapSearch struct {
 	*live
-	match func(*wire.InodeStat) bool // called for several at a time
-	slots chan struct{}
+	match   func(*wire.InodeStat) bool // called for several at a time
+	slots   chan struct{}
+	mayMove bool
 }
 
 // eachSnapshotFile passes the regular files that match to visit, oldest snapshot first.
@@ -41,7 +43,7 @@ func (l *live) eachSnapshotFile(ctx context.Context, prog Progress, match func(*
 		id    wire.SnapID
 		found *matches
 	}
-	s := &snapSearch{live: l, match: match, slots: make(chan struct{}, readers)}
+	s := &snapSearch{live: l, match: match, slots: make(chan struct{}, readers), mayMove: len(l.dataPools()) > 1}
 	previous := map[wire.Ino]searched{}
 	for i, row := range l.table.Rows() {
 		if row.State != wire.SnapLive {
@@ -136,7 +138,7 @@ func (s *snapSearch) search(id, earlier wire.SnapID, dir wire.Ino, before *match
 			below := before.dirs[name]
 			if were[name] != ino {
 				below = s.search(id, 0, ino, nil)
-			} else if changed[name] {
+			} else if changed[name] || s.mayMove && below != nil {
 				below = s.search(id, earlier, ino, below)
 			}
 			mu.Lock()

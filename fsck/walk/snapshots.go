@@ -288,7 +288,7 @@ func (l *live) checkTree(row *wire.Snapshot, earlier wire.SnapID) error {
 		all := earlier == 0 || len(changed) == pageKeys || err != nil // the next read meets that error too
 		counted, err := l.table.ReadDir(wire.SnapRequest{ID: row.ID, Dir: dir}, func(e *wire.SnapEntry) error {
 			listed++
-			if slices.ContainsFunc(e.Stat.Origins, func(o wire.Origin) bool { return l.table.Newest(o.Snap) != o.Snap }) {
+			if slices.ContainsFunc(providing(e.Stat.Origins), func(o wire.Origin) bool { return l.table.Newest(o.Snap) != o.Snap }) {
 				return fmt.Errorf("the clone %v has lost its origin", e.Stat.Ino)
 			} else if all || changed[e.Name] {
 				return descend(e)

@@ -31,8 +31,13 @@ type Evidence struct {
 
 // Layout returns the likeliest one. It shows all bytes of the objects.
 func (e Evidence) Layout(usual wire.Layout) wire.Layout {
+	bytesIn := map[uint32]uint64{} // a file that was being moved has objects in two pools
 	for _, o := range e.Objects {
-		usual = wire.PlainLayout(o.Pool, max(usual.ObjectSize, uint32(o.Size)))
+		bytesIn[o.Pool] += o.Size
+		if bytesIn[o.Pool] >= bytesIn[usual.Pool] {
+			usual.Pool = o.Pool
+		}
+		usual = wire.PlainLayout(usual.Pool, max(usual.ObjectSize, uint32(o.Size)))
 	}
 	misfit := func(o Object) bool { return o.Pool != e.Inherited.Pool || o.Size > uint64(e.Inherited.ObjectSize) }
 	if !e.Inherited.Valid() || slices.ContainsFunc(e.Objects, misfit) || e.dense(usual) && !e.dense(e.Inherited) {

@@ -450,6 +450,7 @@ func TestFsckFindsRepairsAndUndoes(t *testing.T) {
 	elsewhere := map[fsck.Code]bool{fsck.JournalLeftover: true, fsck.FragHeader: true, fsck.NameMisfiled: true} // fsck/model_test.go, fsck/frags_test.go
 	elsewhere[fsck.JournalDamaged], elsewhere[fsck.UpdatesLost] = true, true                                    // salvage_test.go
 	elsewhere[fsck.SubtreeTable] = true                                                                         // mds/salvageranks_test.go
+	elsewhere[fsck.DataOtherPool] = true                                                                        // fsck/pools_test.go
 	elsewhere[fsck.SnapshotLeftover] = true                                                                     // integration/snaptools_test.go
 	elsewhere[fsck.SnapshotTable], elsewhere[fsck.HoldMissing] = true, true                                     // integration/damage_test.go
 	for _, c := range fsck.Codes {

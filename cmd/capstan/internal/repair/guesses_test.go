@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"path"
 	"path/filepath"
@@ -17,10 +18,13 @@ import (
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fsck/walk"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/demo"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -312,4 +316,42 @@ func TestDataOfAnOlderCopyIsListedUnderAllItsNames(t *testing.T) {
 	m.accept()
 	m.wantListed(walk.CauseRevived)
 	m.wantWhole("/w/small", "/w/striped")
+}
+
+// The first snapshot reads the pool that the file has left, and the second the other. Both lose their PG.
+// No directory differs between the two.
+func TestAMovedFileIsMarkedInBothPools(t *testing.T) {
+	m := newMixedTree(t)
+	for _, words := range [][]string{{"pool", "create", "cold", "size=1", "pg_num=1"}, {"fs", "add-data-pool", "cold"}} {
+		_, err := connect.MonCommand(t.Context(), m.s.mon, words...)
+		m.must(err)
+	}
+	m.must(poll(t.Context(), func() bool { return len(m.s.mon.FSMap().DataPools()) == 2 }))
+	pools := m.s.mon.FSMap().DataPools()
+	m.p.AddedPools = pools[1:]
+	file := m.find("/w/sub/deep")
+	m.mkdir("/.snap/before")
+	testkit.Await(t, "the move", func() error {
+		return m.cl.MoveToPool(t.Context(), client.PoolMove{Ino: file, Pool: pools[1], Since: wire.Time{Sec: math.MaxInt64},
+			Admit: func(context.Context, uint64) (func(), error) { return func() {}, nil }, Copied: func(uint64) {}})
+	})
+	m.mkdir("/.snap/after")
+	m.must(m.cl.Unlink(m.k, m.ino["/w/sub"], "deep"))
+	m.must(m.cl.Sync(t.Context()))
+	m.hangUp()
+	m.dial()
+	var lost []clustermap.Loss
+	for i, pool := range pools {
+		lost = append(lost, closedLoss(pool))
+		object := wire.DataObject(pool, file, 0)
+		testkit.Await(t, "the removal of the object", func() bool {
+			r, err := m.s.obj.Do(t.Context(), object, []wire.ObjOp{{Kind: wire.ObjStat}}, objecter.Options{})
+			return err == nil && r.Errno == uint32(syscall.ENOENT)
+		})
+		m.do(object, wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(2 + i)}) // the layer of that snapshot is all there is
+	}
+	m.must(m.cl.Sync(t.Context()))
+	_, err := walk.RepairOnline(t.Context(), m.s, m.p, walk.OnlineOptions{OnlyLosses: true, Losses: lost})
+	m.must(err)
+	m.wantEIO("/.snap/before/w/sub/deep", "/.snap/after/w/sub/deep")
 }
