@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -116,7 +117,28 @@ func (p Pair) names(from, to getter) ([]string, bool, error) {
 	return slices.Compact(slices.Sorted(slices.Values(append(before, after...)))), fits && fitsToo, cmp.Or(oldErr, newErr)
 }
 
+// onlyMoved reports whether a file has gone to another pool between two snapshots, and has not changed
+// otherwise. All its objects are new then. Mounts before version 0.6.0 cannot tell.
+func onlyMoved(from, to getter) (bool, error) {
+	var change, moves [2]uint64
+	for i, get := range [...]getter{to, from} {
+		text, err := get(userxattr.SnapVersion)
+		if errors.Is(err, syscall.ENODATA) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+		if _, err := fmt.Sscan(text, &change[i], &moves[i]); err != nil || moves[0] == 0 {
+			return false, err
+		}
+	}
+	return change[0] == change[1] && moves[0] != moves[1], nil
+}
+
 func (p Pair) ranges(from, to getter, oldSize, newSize int64) (list []Range, _ error) {
+	if same, err := onlyMoved(from, to); same || err != nil {
+		return nil, err
+	}
 	before, fits, oldErr := changed(from, p.new)
 	after, fitsToo, newErr := changed(to, p.old)
 	isRange := func(text string) bool { return text[0] <= '9' }

@@ -106,7 +106,7 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	}
 	if n := c.inOtherPools.Load(); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d files keep the pool of their source, which is not that of their destination; "+
-			"a new copy with --skip-xattr 'ceph.*.layout' would move them", n))
+			"`capstan migrate` moves them", n))
 	}
 	if n := c.failures.Load(); n > 0 && err == nil {
 		return fmt.Errorf("%w, with %d failures", ErrIncomplete, n)

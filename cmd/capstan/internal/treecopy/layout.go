@@ -70,6 +70,11 @@ func poolOf(layout string) string {
 	return pool
 }
 
+func stripingOf(layout string) string {
+	striping, _, _ := strings.Cut(layout, "pool=")
+	return striping
+}
+
 // inOtherPool reports whether a copy with this layout lies elsewhere than its destination suggests.
 func (l dirLayout) inOtherPool(layout string) bool {
 	pool := poolOf(layout)

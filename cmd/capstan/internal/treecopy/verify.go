@@ -37,12 +37,13 @@ func compareQuickly(src, dst *node, layout string) (differs string, err error) {
 	return compareLayout(dst, layout)
 }
 
+// compareLayout leaves the pool out, since `capstan migrate` may have moved either file.
 func compareLayout(dst *node, layout string) (differs string, err error) {
 	if layout == "" {
 		return "", nil
 	}
 	have, _, err := dst.GetXattr(wire.FileLayoutXattr)
-	if have != layout {
+	if stripingOf(have) != stripingOf(layout) {
 		differs = "layout"
 	}
 	return differs, inDestination(err)
