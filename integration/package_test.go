@@ -79,7 +79,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 	harness.Need(t, "man")
 	relocate := strings.NewReplacer("ExecStart=", "ExecStart="+root, "/var/lib/capstan", state)
 	var command string
-	for _, name := range []string{"capstan-s3", "capstan-purge@", "capstan-mirror@", "capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
+	for _, name := range []string{"capstan-s3", "capstan-purge@", "capstan-migrate@", "capstan-mirror@", "capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
 		name += ".service"
 		text, err := os.ReadFile(usr + "/lib/systemd/system/" + name)
 		must(t, err)

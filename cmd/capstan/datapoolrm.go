@@ -34,6 +34,7 @@ directory twice, and deletes nothing.`}
 		if use.More {
 			b.WriteString("and more\n")
 		}
-		return &use, b.String(), fmt.Errorf("the pool %q stays, because the layouts of these paths name it", args[0])
+		return &use, b.String(), fmt.Errorf("the pool %q stays, because the layouts of these paths name it: "+
+			"change those of directories, move files with `capstan migrate PATH --pool POOL`, and delete the snapshots", args[0])
 	})
 }

@@ -42,6 +42,7 @@ oldest name is outside DIR may be skipped too, unless you give --links. It needs
 	cmd.Flags().StringVar(&f.minSize, "min-size", "", "only files of at least this `size`")
 	cmd.Flags().StringVar(&f.user, "user", "", "only what belongs to the user with this `name` or uid")
 	cmd.Flags().StringVar(&f.Name, "name", "", "only names that match this `pattern`, such as '*.log'")
+	cmd.Flags().StringVar(&f.Pool, "pool", "", "only files whose data is in the pool with this `name`")
 	cmd.Flags().StringVar(&f.Types, "type", "", "only files (f), directories (d) or symbolic links (l)")
 	cmd.Flags().BoolVar(&f.Everywhere, "links", false, "search every directory, to find hard links to files outside DIR")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print a line of JSON for each")
@@ -64,7 +65,7 @@ oldest name is outside DIR may be skipped too, unless you give --links. It needs
 
 // parse refuses an empty condition, which would match everything when a script's variable is unset.
 func (f *findFlags) parse(cmd *cobra.Command) (err error) {
-	for _, name := range []string{"changed-within", "min-size", "user", "name", "type"} {
+	for _, name := range []string{"changed-within", "min-size", "user", "name", "type", "pool"} {
 		if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
 			return fmt.Errorf("--%s is empty", name)
 		}

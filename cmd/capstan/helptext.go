@@ -125,6 +125,7 @@ var exampleArgs = map[string]string{
 	"snap schedules":   "",
 	"warmup":           "/mnt/a/dataset --jobs 16",
 	"purge":            "/mnt/a/scratch --unused 30d --apply",
+	"migrate":          "/mnt/a/projects --pool disks --unused 30d",
 	"bench":            "/mnt/a --jobs 8 --time 30s",
 	"fs dump":          "--json",
 	"fs repaired":      "0",

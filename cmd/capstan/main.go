@@ -83,7 +83,7 @@ func root() *cobra.Command {
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
 	group("setup", "Set up a cluster:", initCmd(), joinCmd(), serverCmd())
 	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), lostCmd(), copyCmd(), duCmd(), findCmd(), watchCmd(), undeleteCmd(),
-		snapCmd(), mirrorCmd(), warmupCmd(), purgeCmd(), mountHelperCmd(), s3Cmd())
+		snapCmd(), mirrorCmd(), warmupCmd(), purgeCmd(), migrateCmd(), mountHelperCmd(), s3Cmd())
 	group("limit", "Limit users and tenants:", quotaCmd(), volumeCmd(), rateCmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), reportExitCmd(), pg, poolCmd(),
 		fs, authCmd(), encryptionCmd(), csiCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))

@@ -82,7 +82,7 @@ last use, owner, size and path. The cut-off date and progress go to standard err
 	cmd.Flags().IntVarP(&purge.Jobs, "jobs", "j", 128, "requests in flight")
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
-	return withPurgeRecord(cmd, &f)
+	return withRecord(cmd, &f, "purge", "")
 }
 
 // purgeDay takes a date for its end, so that the list holds whenever the purge runs on that day.

@@ -12,10 +12,11 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 )
 
-// withPurgeRecord lets a purge that a timer starts report to capstan health.
-func withPurgeRecord(cmd *cobra.Command, conf *confFlags) *cobra.Command {
-	name := cmd.Flags().String("record", "", "let health warn if the purge of this `name` fails, or stops running")
-	every := cmd.Flags().Duration("record-every", 0, "how often that purge is meant to run (default 1d)")
+// withRecord lets a command that a timer starts report to capstan health. noun is what it calls a run, and
+// prefix precedes the names of its records.
+func withRecord(cmd *cobra.Command, conf *confFlags, noun, prefix string) *cobra.Command {
+	name := cmd.Flags().String("record", "", "let health warn if the "+noun+" of this `name` fails, or stops running")
+	every := cmd.Flags().Duration("record-every", 0, "how often that "+noun+" is meant to run (default 1d)")
 	forget := cmd.Flags().String("forget", "", "only remove the record of this `name`; takes no PATH")
 	cmd.MarkFlagsMutuallyExclusive("record", "forget")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -24,43 +25,43 @@ func withPurgeRecord(cmd *cobra.Command, conf *confFlags) *cobra.Command {
 		}
 		return cobra.ExactArgs(1)(cmd, args)
 	}
-	purge := cmd.RunE
+	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case cmd.Flags().Changed("forget"):
-			err := withSession(cmd.Context(), conf, func(s *vfs.Session) error { return purgelog.Forget(s, *forget) })
+			err := withSession(cmd.Context(), conf, func(s *vfs.Session) error { return purgelog.Forget(s, prefix+*forget) })
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "health no longer watches the purge %q\n", *forget)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "health no longer watches the %s %q\n", noun, *forget)
 			return err
 		case !cmd.Flags().Changed("record"):
-			return purge(cmd, args)
+			return run(cmd, args)
 		case !cmd.Flags().Changed("record-every"):
 			*every = 24 * time.Hour
 		case *every < time.Minute:
 			return errors.New("--record-every must be at least 1m")
 		}
-		return recordPurge(cmd.Context(), conf, purgelog.Record{Name: *name, Path: args[0]}, *every, func() error { return purge(cmd, args) })
+		if err := purgelog.CheckName(*name); err != nil {
+			return fmt.Errorf("--record: %w", err)
+		}
+		return recordRun(cmd.Context(), conf, purgelog.Record{Name: prefix + *name, Path: args[0]}, *every, func() error { return run(cmd, args) })
 	}
 	return cmd
 }
 
-func recordPurge(ctx context.Context, conf *confFlags, r purgelog.Record, every time.Duration, purge func() error) error {
-	if err := purgelog.CheckName(r.Name); err != nil {
-		return fmt.Errorf("--record: %w", err)
-	}
+func recordRun(ctx context.Context, conf *confFlags, r purgelog.Record, every time.Duration, run func() error) error {
 	note := func(write func(context.Context, *vfs.Session) error) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // an interruption is recorded too
 		defer cancel()
 		if err := withSession(ctx, conf, func(s *vfs.Session) error { return write(ctx, s) }); err != nil {
-			return fmt.Errorf("record the purge: %w", err)
+			return fmt.Errorf("record the run: %w", err)
 		}
 		return nil
 	}
 	// A purge is most needed when the file system is too full for its record, so it runs anyway.
 	unrecorded := note(func(ctx context.Context, s *vfs.Session) error { return purgelog.Begin(ctx, s, r.Name, r.Path, every) })
-	failure := purge()
+	failure := run()
 	return errors.Join(failure, note(func(ctx context.Context, s *vfs.Session) error {
 		if unrecorded != nil {
 			if err := purgelog.Begin(ctx, s, r.Name, r.Path, every); err != nil {

@@ -1,5 +1,5 @@
-// Package purgelog records the outcome of each scheduled purge in the file system, where `capstan health`
-// finds it from any host. A record is JSON in the xattr user.NAME of the directory /.purges.
+// Package purgelog records the outcome of each scheduled purge or migration in the file system, where
+// `capstan health` finds it from any host. A record is JSON in the xattr user.NAME of the directory /.purges.
 package purgelog
 
 import (
@@ -55,10 +55,13 @@ func (r Record) Problem(now time.Time) string {
 	return ""
 }
 
+// MigrationPrefix precedes the name of a migration in that of its record. No name of a purge has a colon.
+const MigrationPrefix = "migrate:"
+
 // CheckName refuses what cannot name a record.
 func CheckName(name string) error {
 	if !validName.MatchString(name) {
-		return fmt.Errorf("%q is no name for a purge: use up to 64 letters, digits, dots, hyphens and underscores", name)
+		return fmt.Errorf("%q is no name for a record: use up to 64 letters, digits, dots, hyphens and underscores", name)
 	}
 	return nil
 }
@@ -184,7 +187,7 @@ func Forget(s *vfs.Session, name string) error {
 		return c.Client.Removexattr(c.K, dir, prefix+name)
 	})
 	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENODATA) {
-		return fmt.Errorf("there is no record of a purge %q", name)
+		return fmt.Errorf("there is no record %q", name)
 	}
 	return err
 }

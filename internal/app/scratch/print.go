@@ -52,7 +52,7 @@ func (s Summary) String() string {
 		action, s.Files, report.Size(s.Bytes), s.Dirs, emptyDirs, s.Skipped, excluded, s.Seconds)
 }
 
-// Printer runs a purge for the command line.
+// Printer runs a purge or a migration for the command line.
 type Printer struct {
 	Out      io.Writer    // the files and the summary
 	Progress func(...any) // progress and errors
@@ -68,29 +68,47 @@ type Printer struct {
 // Run connects and purges what has been unused for age, by the cluster's time. It prints the summary
 // even if the purge is stopped.
 func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tree, age time.Duration) error {
-	dial, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	session, err := vfs.Connect(dial, env, "purge", "")
+	session, now, err := pr.connect(ctx, env, "purge", true)
 	if err != nil {
 		return err
-	}
-	now, err := session.ClusterTime(dial)
-	if err != nil {
-		return errors.Join(err, session.Close(dial))
 	}
 	if pr.On.After(now) {
 		now = pr.On
 	}
 	p.Since = now.Add(-age)
-	pr.Progress(fmt.Sprintf("cut-off: last used before %s, by the cluster's clock", p.Since.Local().Format(time.DateTime+" MST")))
-	pr.out = bufio.NewWriter(pr.Out)
-	p.OnFile, p.OnError = pr.file, func(err error) { pr.progress(printable.Escape(err.Error())) }
-	start, done := time.Now(), make(chan error)
+	pr.sayCutOff(p.Since)
+	p.OnFile = pr.file
+	p.OnError = pr.failure
+	start := time.Now()
 	summary := func() Summary {
 		return Summary{Totals: p.Totals(), CutOff: p.Since.UTC(), Applied: p.Apply, Seconds: time.Since(start).Seconds()}
 	}
+	err = pr.watch(ctx, session, func() error { return p.Run(ctx, session, tree) }, func() string { return summary().String() })
+	s := summary()
+	s.Warnings = p.warnings
+	pr.sayWarnings(s.Warnings)
+	return pr.end(s, err)
+}
+
+// connect opens a session, and on request asks for the cluster's time.
+func (pr *Printer) connect(ctx context.Context, env *connect.Env, name string, needsTime bool) (s *vfs.Session, now time.Time, err error) {
+	pr.out = bufio.NewWriter(pr.Out)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	if s, err = vfs.Connect(ctx, env, name, ""); err != nil || !needsTime {
+		return s, now, err
+	}
+	if now, err = s.ClusterTime(ctx); err != nil {
+		return nil, now, errors.Join(err, s.Close(ctx))
+	}
+	return s, now, nil
+}
+
+// watch shows the progress of run, and then closes the session.
+func (pr *Printer) watch(ctx context.Context, session *vfs.Session, run func() error, summary func() string) error {
+	done := make(chan error)
 	go func() {
-		err := p.Run(ctx, session, tree)
+		err := run()
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 		done <- errors.Join(err, session.Close(closing))
@@ -98,17 +116,24 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 	for tick := time.Tick(progressInterval); ; {
 		select {
 		case <-tick:
-			pr.progress("so far: " + summary().String())
+			pr.progress("so far: " + summary())
 		case err := <-done:
-			s := summary()
-			s.Warnings = p.warnings
-			for _, warning := range s.Warnings {
-				pr.progress("warning: " + warning)
-			}
-			return pr.end(s, err)
+			return err
 		}
 	}
 }
+
+func (pr *Printer) sayCutOff(since time.Time) {
+	pr.Progress(fmt.Sprintf("cut-off: last used before %s, by the cluster's clock", since.Local().Format(time.DateTime+" MST")))
+}
+
+func (pr *Printer) sayWarnings(warnings []string) {
+	for _, warning := range warnings {
+		pr.progress("warning: " + warning)
+	}
+}
+
+func (pr *Printer) failure(err error) { pr.progress(printable.Escape(err.Error())) }
 
 func (pr *Printer) file(f File) (err error) {
 	pr.mu.Lock()

@@ -1,26 +1,18 @@
-// Package scratch deletes the files of a tree that nobody has used for some time.
+// Package scratch has the chores that go through all files of a tree. A Purge deletes those that nobody has
+// used for some time, and a Migration moves their data to another pool.
 //
-// A few goroutines list directories (walk.go), and many judge and unlink the files (file.go), so that
-// their requests share round trips. The rank has the last word on every file: see wire.Unused.
+// A few goroutines list directories (walk.go), and many work on the files (sweep.go), so that their
+// requests share round trips. The rank decides about every file: see wire.Unused and package poolmove.
 package scratch
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/wire"
-)
-
-const (
-	maxListers = 8
-	maxWaiting = 16384 // files that will be tried again
 )
 
 // Outcome is what happened to a file that seemed unused.
@@ -72,21 +64,10 @@ type Purge struct {
 	IncludeVolumes bool // purge read-only volumes too
 	EmptyDirs      bool // also delete the directories that are old and empty; see emptydirs.go
 
-	session     *vfs.Session
-	stop        context.CancelCauseFunc
-	queue       chan *candidate
-	inFlight    chan struct{}
-	top         string              // the path
-	volumes     map[wire.Ino]string // the read-only ones, by their directories
-	shared      map[wire.Ino]string // all adopted volumes and buckets, likewise; only for EmptyDirs
-	waiting     errgroup.Group
-	links       linkTimes
-	dirs, files atomic.Uint64
-	excluded    atomic.Uint64
-
-	mu       sync.Mutex
-	totals   Totals
-	warnings []string // about one for each pattern and volume
+	sweep
+	shared map[wire.Ino]string // all adopted volumes and buckets, by their directories; only for EmptyDirs
+	links  linkTimes
+	totals Totals // guarded by mu
 }
 
 // Totals may be called during Run.
@@ -95,6 +76,7 @@ func (p *Purge) Totals() Totals {
 	defer p.mu.Unlock()
 	t := p.totals
 	t.Dirs, t.Files, t.Excluded = p.dirs.Load(), p.files.Load(), p.excluded.Load()
+	t.Errors = p.failures.Load()
 	return t
 }
 
@@ -103,61 +85,33 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 	if p.Apply && s.ReadOnly {
 		return errors.New("the key is read-only")
 	}
-	ctx, p.stop = context.WithCancelCause(ctx)
-	defer p.stop(nil)
-	p.session, p.queue, p.inFlight = s, make(chan *candidate, p.Jobs), make(chan struct{}, p.Jobs)
-	p.top = tree.Path
-	for _, file := range p.Exclude.emptyFiles {
-		p.warn(fmt.Sprintf("the list %s is empty, and exempts nothing", file))
-	}
-	p.waiting.SetLimit(maxWaiting)
-	return s.Do("purge", func(c *vfs.Call) error {
-		ino, err := tree.find(c)
-		if err != nil {
-			return fmt.Errorf("%s: %w", tree.Path, err)
-		}
-		if p.Exclude.whole != "" {
-			p.excluded.Add(1)
-			p.warn(fmt.Sprintf("kept all of %q: the pattern %q covers it", p.top, p.Exclude.whole))
-			return nil
-		}
-		if inVolume, err := p.findVolumes(ctx, c, ino); err != nil {
-			return fmt.Errorf("look for read-only volumes: %w", err)
-		} else if inVolume {
-			return nil
-		}
-		if p.EmptyDirs {
-			if err := p.findShared(ctx, c); err != nil {
-				return fmt.Errorf("look for volumes and buckets: %w", err)
-			}
-		}
-		var workers sync.WaitGroup
-		for range p.Jobs {
-			workers.Go(func() {
-				for file := range p.queue {
-					p.process(ctx, file)
-				}
-			})
-		}
-		p.list(ctx, c, ino)
-		close(p.queue)
-		workers.Wait()
-		if err := p.waiting.Wait(); err != nil {
-			return err
-		}
-		if ctx.Err() == nil {
-			p.warn(p.Exclude.rules.Warnings()...)
-		}
-		return context.Cause(ctx)
-	})
+	return p.run(ctx, s, tree, plan{chore: p, exclude: p.Exclude, jobs: p.Jobs, skipVolumes: !p.IncludeVolumes, onError: p.OnError})
 }
 
-func (p *Purge) report(file *candidate, outcome Outcome) {
-	a, path := &file.attr, p.pathOf(file.dir, file.Name)
+func (p *Purge) prepare(ctx context.Context, c *vfs.Call) error {
+	if !p.EmptyDirs {
+		return nil
+	}
+	if err := p.findShared(ctx, c); err != nil {
+		return fmt.Errorf("look for volumes and buckets: %w", err)
+	}
+	return nil
+}
+
+// describe returns the line for a file.
+func (s *sweep) describe(file *candidate, outcome Outcome) File {
+	a := &file.attr
 	last := wire.MaxTime(a.Atime, a.Mtime)
 	if a.Ctime != file.Unused.OwnCtime {
 		last = wire.MaxTime(last, a.Ctime)
 	}
+	// JSON cannot hold every time that utimensat can set.
+	lastUse := time.Unix(max(last.Sec, 0), 0).UTC()
+	return File{outcome, s.pathOf(file.dir, file.Name), uint64(file.Unused.Ino), a.UID, a.Size, lastUse}
+}
+
+func (p *Purge) report(file *candidate, outcome Outcome) {
+	a := &file.attr
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch t := &p.totals; outcome {
@@ -168,9 +122,7 @@ func (p *Purge) report(file *candidate, outcome Outcome) {
 	default:
 		t.Skipped++
 	}
-	// JSON cannot hold every time that utimensat can set.
-	lastUse := time.Unix(max(last.Sec, 0), 0).UTC()
-	if err := p.OnFile(File{outcome, path, uint64(file.Unused.Ino), a.UID, a.Size, lastUse}); err != nil {
+	if err := p.OnFile(p.describe(file, outcome)); err != nil {
 		p.stop(err)
 	}
 }
@@ -188,17 +140,4 @@ func (p *Purge) reportDir(d *directory, uid uint32) {
 	if err := p.OnFile(File{outcome, p.pathOf(d, ""), uint64(d.Ino), uid, 0, lastUse}); err != nil {
 		p.stop(err)
 	}
-}
-
-func (p *Purge) warn(warnings ...string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.warnings = append(p.warnings, warnings...)
-}
-
-func (p *Purge) fail(path string, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.totals.Errors++
-	p.OnError(fmt.Errorf("%s: %w", path, err))
 }

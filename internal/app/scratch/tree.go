@@ -12,9 +12,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-var errSymlink = errors.New("a purge follows no symbolic link: give the path without one")
+var errSymlink = errors.New("this command follows no symbolic link: give the path without one")
 
-// Tree names the directory to purge. With only Path set, that is a path in the file system.
+// Tree names the directory to purge or migrate. With only Path set, that is a path in the file system.
 type Tree struct {
 	Path string
 

@@ -11,19 +11,16 @@ import (
 
 // findVolumes notes the read-only volumes. Their readers renew no atime, so their files look unused.
 // It reports whether the directory top lies in one.
-func (p *Purge) findVolumes(ctx context.Context, c *vfs.Call, top wire.Ino) (inVolume bool, err error) {
-	if p.IncludeVolumes {
-		return false, nil
-	}
+func (s *sweep) findVolumes(ctx context.Context, c *vfs.Call, top wire.Ino) (inVolume bool, err error) {
 	if len(components(c.RootPath)) > 0 {
-		p.warn(fmt.Sprintf("the key reaches only %q, so read-only volumes are not recognized: exclude them", c.RootPath))
+		s.warn(fmt.Sprintf("the key reaches only %q, so read-only volumes are not recognized: exclude them", c.RootPath))
 		return false, nil
 	}
-	if p.volumes, err = volume.ReadOnlyDirs(ctx, c.Client); err != nil || len(p.volumes) == 0 {
+	if s.volumes, err = volume.ReadOnlyDirs(ctx, c.Client); err != nil || len(s.volumes) == 0 {
 		return false, err
 	}
 	for dir := top; dir != wire.RootIno; {
-		if p.keepsVolume(dir, p.top) {
+		if s.keepsVolume(dir, s.top) {
 			return true, nil
 		}
 		parent, err := c.Client.Lookup(c.K, dir, "..")
@@ -32,7 +29,7 @@ func (p *Purge) findVolumes(ctx context.Context, c *vfs.Call, top wire.Ino) (inV
 		}
 		c.Hold(parent)
 		if parent.Ino == dir {
-			return false, fmt.Errorf("%s is no longer below the root", p.top)
+			return false, fmt.Errorf("%s is no longer below the root", s.top)
 		}
 		dir = parent.Ino
 	}
@@ -40,11 +37,11 @@ func (p *Purge) findVolumes(ctx context.Context, c *vfs.Call, top wire.Ino) (inV
 }
 
 // keepsVolume reports whether dir is that of a read-only volume, and then counts path as excluded.
-func (p *Purge) keepsVolume(dir wire.Ino, path string) bool {
-	name, isVolume := p.volumes[dir]
+func (s *sweep) keepsVolume(dir wire.Ino, path string) bool {
+	name, isVolume := s.volumes[dir]
 	if isVolume {
-		p.excluded.Add(1)
-		p.warn(fmt.Sprintf("kept %q: reads through the read-only volume %s leave no trace; see --include-ro-volumes", path, name))
+		s.excluded.Add(1)
+		s.warn(fmt.Sprintf("kept %q: reads through the read-only volume %s leave no trace; see --include-ro-volumes", path, name))
 	}
 	return isVolume
 }

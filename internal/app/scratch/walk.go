@@ -44,19 +44,19 @@ func lastChange(a *wire.Attr) time.Time {
 	return time.Unix(t.Sec, int64(t.Nsec))
 }
 
-func (p *Purge) release(ctx context.Context, d *directory) {
+func (s *sweep) release(ctx context.Context, d *directory) {
 	for ; d.State.users.Add(-1) == 0 && d.Parent != nil; d = d.Parent {
-		p.finishDir(ctx, d)
-		p.session.Client.Forget(d.Ino, 1)
+		s.chore.finishDir(ctx, d)
+		s.session.Client.Forget(d.Ino, 1)
 	}
 }
 
 // pathOf ends in a slash for the directory itself.
-func (p *Purge) pathOf(d *directory, name string) string {
+func (s *sweep) pathOf(d *directory, name string) string {
 	if d.Parent != nil {
 		name = d.Path("") + "/" + name
 	}
-	return strings.TrimRight(p.top, "/") + "/" + name
+	return strings.TrimRight(s.top, "/") + "/" + name
 }
 
 // inPlace reports whether d is still where it was listed. Its owner may have moved it out of the tree
@@ -76,59 +76,58 @@ func inPlace(c *vfs.Call, d *directory) (bool, error) {
 }
 
 // list queues the files below a directory.
-func (p *Purge) list(ctx context.Context, c *vfs.Call, top wire.Ino) {
+func (s *sweep) list(ctx context.Context, c *vfs.Call, top wire.Ino) {
 	c.K.Cancel = ctx.Done()
 	if err := c.May(top, perm.Read|vfs.Search); err != nil {
-		p.fail(p.top, err)
+		s.fail(s.top, err)
 		return
 	}
-	p.dirs.Add(1)
+	s.dirs.Add(1)
 	walk := inowalk.Walk[*dirState]{Client: c.Client, Jobs: maxListers,
 		Caller: func() *client.Caller { return new(*c.K) },
-		Visit:  func(d *directory, e treewalk.Entry) (*directory, error) { return p.visit(ctx, d, e) },
+		Visit:  func(d *directory, e treewalk.Entry) (*directory, error) { return s.visit(ctx, d, e) },
 		Leave: func(d *directory, complete bool) error {
 			if complete {
 				d.State.left.Add(-1)
 			}
-			p.release(ctx, d)
+			s.release(ctx, d)
 			return nil
 		},
 		OnError: func(d *directory, name string, err error) {
 			d.State.left.Add(1)
 			if !inowalk.Gone(err) && ctx.Err() == nil {
-				p.fail(p.pathOf(d, name), err)
+				s.fail(s.pathOf(d, name), err)
 			}
 		}}
 	walk.Run(ctx, top, newDirState(time.Time{}))
 }
 
-// visit leaves FIFOs, sockets and devices alone: the kernel opens them without telling its mount.
-func (p *Purge) visit(ctx context.Context, dir *directory, entry treewalk.Entry) (below *directory, err error) {
+func (s *sweep) visit(ctx context.Context, dir *directory, entry treewalk.Entry) (below *directory, err error) {
 	dir.State.left.Add(1)
-	if p.Exclude.rules.Has(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path) {
-		p.excluded.Add(1)
+	if s.exclude.rules.Has(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path) {
+		s.excluded.Add(1)
 		return nil, nil
 	}
-	switch entry.Kind {
-	case syscall.S_IFREG, syscall.S_IFLNK:
+	switch {
+	case s.chore.takes(entry.Kind):
 		dir.State.users.Add(1)
-		p.queue <- &candidate{dir: dir, Removal: client.Removal{Dir: dir.Ino, Name: entry.Name}}
-	case syscall.S_IFDIR:
-		err = p.session.Do("purge", func(c *vfs.Call) error {
+		s.queue <- &candidate{dir: dir, Removal: client.Removal{Dir: dir.Ino, Name: entry.Name}}
+	case entry.Kind == syscall.S_IFDIR:
+		err = s.session.Do("walk", func(c *vfs.Call) error {
 			c.K.Cancel = ctx.Done()
 			e, err := c.Client.Lookup(c.K, dir.Ino, entry.Name)
 			if err != nil || e.Attr.Mode&syscall.S_IFMT != syscall.S_IFDIR { // it was replaced since
 				c.Hold(e)
 				return err
 			}
-			if len(p.volumes) > 0 && p.keepsVolume(e.Ino, p.pathOf(dir, entry.Name)) {
+			if len(s.volumes) > 0 && s.keepsVolume(e.Ino, s.pathOf(dir, entry.Name)) {
 				c.Hold(e)
 				return nil
 			}
-			p.dirs.Add(1)
+			s.dirs.Add(1)
 			if err := c.May(e.Ino, perm.Read|vfs.Search); err != nil {
 				c.Hold(e)
-				p.fail(p.pathOf(dir, entry.Name+"/"), err)
+				s.fail(s.pathOf(dir, entry.Name+"/"), err)
 				return nil
 			}
 			dir.State.users.Add(1)

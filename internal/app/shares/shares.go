@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -31,10 +32,11 @@ type Kind string
 
 // The kinds.
 const (
-	Adopted Kind = "adopted volume"
-	Clone   Kind = "clone"
-	Bucket  Kind = "bucket"
-	Purge   Kind = "purge"
+	Adopted   Kind = "adopted volume"
+	Clone     Kind = "clone"
+	Bucket    Kind = "bucket"
+	Purge     Kind = "purge"
+	Migration Kind = "migration"
 )
 
 // Share is something that can have a problem.
@@ -98,7 +100,12 @@ func (s *Survey) fill(ctx context.Context, session *vfs.Session, now time.Time, 
 		return err
 	}
 	for _, r := range purges {
-		s.Shares = append(s.Shares, Share{Purge, r.Name, r.Path, r.Problem(now)})
+		kind := Purge
+		name, isMigration := strings.CutPrefix(r.Name, purgelog.MigrationPrefix)
+		if isMigration {
+			kind = Migration
+		}
+		s.Shares = append(s.Shares, Share{kind, name, r.Path, r.Problem(now)})
 	}
 	err = s.addS3(session, now, limit)
 	if errors.Is(err, registry.ErrUntrusted) {
@@ -147,7 +154,7 @@ func (s *Survey) Warnings() []health.Warning {
 		}
 	}
 	return health.ShareProblems{Volumes: texts[Adopted], Clones: texts[Clone], Buckets: texts[Bucket],
-		Purges: texts[Purge], OverdueUploads: s.Uploads.Overdue}.Warnings()
+		Purges: texts[Purge], Migrations: texts[Migration], OverdueUploads: s.Uploads.Overdue}.Warnings()
 }
 
 // AddTo adds the warnings to a report, and says if some shares were not checked.

@@ -17,6 +17,7 @@ import (
 	"sync"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/session"
 	"github.com/capstan-fs/capstan/internal/base/lean"
@@ -130,6 +131,11 @@ func processUmask() uint32 {
 
 // Cluster is the id of the cluster.
 func (s *Session) Cluster() wire.UUID { return s.mons.OSDMap().Cluster }
+
+// Maps returns the latest ones.
+func (s *Session) Maps() (*clustermap.OSDMap, *clustermap.FSMap) {
+	return s.mons.OSDMap(), s.mons.FSMap()
+}
 
 // Close waits for the calls in progress, makes all changes durable and ends the session. When ctx
 // ends, it fails those calls and gives up.

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/fnmatch"
 	"github.com/capstan-fs/capstan/internal/base/treewalk"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // kinds are the letters of find's -type.
@@ -38,6 +39,7 @@ type Find struct {
 	UID          *uint32
 	Name         string // a pattern of the shell
 	Types        string // letters of kinds
+	Pool         string // the name of a regular file's data pool
 	// Everywhere skips no directory. Statistics lack the files whose oldest names are outside the tree.
 	Everywhere bool
 
@@ -128,7 +130,9 @@ func (f *Find) visit(d *directory, e treewalk.Entry) (enter bool, _ error) {
 		if err != nil {
 			return false, err
 		}
-		f.offer(d.pathOf(e.Name), e.Name, &st)
+		if err := f.offerEntry(d, e.Name, &st); err != nil {
+			return false, err
+		}
 	}
 	return isDir && (f.Types != "d" || hasSubdirs(d, e.Name)), nil
 }
@@ -139,22 +143,37 @@ func (f *Find) visitOtherNames(d *directory, e treewalk.Entry) (enter bool, _ er
 	}
 	st, err := d.StatEntry(e.Name)
 	if err == nil && st.Nlink > 1 {
-		f.offer(d.pathOf(e.Name), e.Name, &st)
+		err = f.offerEntry(d, e.Name, &st)
 	}
 	return false, err
 }
 
 func (f *Find) hasType(kind uint32) bool {
-	return (f.Types == "" || strings.Contains(f.Types, kinds[kind])) && (f.MinSize == 0 || kind == unix.S_IFREG)
+	return (f.Types == "" || strings.Contains(f.Types, kinds[kind])) && (f.MinSize == 0 && f.Pool == "" || kind == unix.S_IFREG)
 }
 
 func (f *Find) hasName(name string) bool { return f.Name == "" || f.pattern.Matches(name) }
 
-func (f *Find) offer(path, name string, st *unix.Stat_t) {
-	kind := st.Mode & unix.S_IFMT
+func (f *Find) hasAttrs(st *unix.Stat_t) bool {
 	recent := f.ChangedSince.IsZero() || !time.Unix(st.Ctim.Unix()).Before(f.ChangedSince)
 	owned := f.UID == nil || *f.UID == st.Uid
-	if !recent || !owned || uint64(st.Size) < f.MinSize || !f.hasType(kind) {
+	return recent && owned && uint64(st.Size) >= f.MinSize && f.hasType(st.Mode&unix.S_IFMT)
+}
+
+// offerEntry asks for the pool last, since that takes a request.
+func (f *Find) offerEntry(d *directory, name string, st *unix.Stat_t) error {
+	if f.Pool != "" && f.hasAttrs(st) {
+		if pool, err := d.statistic(name, wire.FileLayoutXattr+".pool"); err != nil || pool != f.Pool {
+			return err
+		}
+	}
+	f.offer(d.pathOf(name), name, st)
+	return nil
+}
+
+func (f *Find) offer(path, name string, st *unix.Stat_t) {
+	kind := st.Mode & unix.S_IFMT
+	if !f.hasAttrs(st) {
 		return
 	}
 	f.mu.Lock()

@@ -71,6 +71,7 @@ var codes = []codeInfo{
 	{"AUDIT_BEHIND", sevWarn, "A rank cannot store its audit log. Once 8 MiB of records wait, it drops further ones.", "repair the metadata pool, or free space; `capstan audit show` says what was dropped"},
 	{"SCHEDULE_FAILING", sevWarn, "A snapshot schedule has failed at its last attempt.", "`capstan snap schedules` gives each cause; a schedule is tried again within five minutes"},
 	{"PURGE_FAILING", sevWarn, "A scheduled purge has failed, or has not run or ended for two of its periods.", "read `journalctl -u capstan-purge@NAME` on the host with the timer; if it was turned off for good, run `capstan purge --forget NAME`"},
+	{"MIGRATE_FAILING", sevWarn, "A scheduled migration has failed, or has not run or ended for two of its periods.", "read `journalctl -u capstan-migrate@NAME` on the host with the timer; if it was turned off for good, run `capstan migrate --forget NAME`"},
 	{"VOLUME_UNUSABLE", sevWarn, "The directory or snapshot of an adopted volume is gone, or another has its path. Pods cannot attach it.", "move the directory back, or run `capstan volume rm NAME`, which deletes no files"},
 	{"CLONE_LEFT", sevWarn, "The clone of a volume was interrupted. Its files and its snapshot take space.", "start a CSI controller, which removes it; one that runs does so within an hour, or logs why not"},
 	{"BUCKET_UNUSABLE", sevWarn, "The directory of an S3 bucket is gone, or gateways cannot use `/.s3`.", "move the directory back, or run `capstan s3 bucket rm NAME`, which deletes no files"},
