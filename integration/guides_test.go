@@ -196,11 +196,11 @@ case "$*" in
 "start capstan" | "enable --now capstan") start ;;
 "stop capstan" | "disable --now capstan") stop ;;
 "restart capstan") stop; start ;;
-"enable --now capstan-purge@"*.timer) test -e "$UNITS/capstan-purge@.timer" ;;
-"start capstan-purge@"*)
-	name=${2#*@} unit=$UNITS/capstan-purge@.service
+"enable --now capstan-"*@*.timer) test -e "$UNITS/${3%@*}@.timer" ;;
+"start capstan-purge@"* | "start capstan-migrate@"*)
+	name=${2#*@} unit=$UNITS/${2%@*}@.service
 	eval "$(sed -n 's/^Environment=//p' "$unit")"
-	. "etc/default/capstan-purge.$name"
+	. "etc/default/${2%@*}.$name"
 	eval "$(sed -n "s,^ExecStart=/usr/bin/,,; T; s/%i/$name/; p" "$unit")"
 	;;
 *) echo "the test's systemctl does not know: $*" >&2; exit 1 ;;

@@ -39,14 +39,16 @@
 //  1. Three workers each run operations in one user's home, on random mounts, as that user, another
 //     user or root. They write, map, truncate, punch, link and rename. They take snapshots, also in
 //     groups, schedule, clone and restore them, purge and undelete files, run the mirror, migrate
-//     directories, and set and exceed quotas. Users try to keep more than their quota in snapshots,
-//     and to delete what root has protected. They lock files, read whole homes in batches, and
-//     upload, download and delete files through an S3 gateway, which suffers no fault itself.
+//     directories, move files between the pools, and set and exceed quotas. Users try to keep more
+//     than their quota in snapshots, and to delete what root has protected. They lock files, read
+//     whole homes in batches, and upload, download and delete files through an S3 gateway, which
+//     suffers no fault itself.
 //  2. Meanwhile five kinds of fault happen, a mount is taken over, and the cluster fills up, in
 //     random order. The test counts operations between these events, so a busy machine only makes
 //     it longer. One fault pairs a client with a server, and one is an absent writer on a fourth
 //     mount. With every hundredth seed, that one is away for five minutes.
 //  3. The workers stop. All mounts and snapshots must equal the model, and fsck must be clean.
+//     No file may have objects in two pools.
 //  4. Two of the three disks are destroyed, and the lost PGs are given up. The test reads every
 //     file, live and in snapshots, and then writes, truncates and removes some. It overwrites
 //     linked, cloned and striped samples in place, and accepts the rest of the damage.

@@ -50,6 +50,7 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"remove-tree", 3, rootOnly, oneHome, removeTree},
 	{"purge", 2, rootOnly, oneHome, purge},
 	{"migrate", 1, rootOnly, oneHome, migrate},
+	{"move-pool", 4, rootOnly, oneHome, movePool},
 	{"jobs", 4, ownerOnly, oneHome, startJobs},
 	{"read-storm", 3, rootOnly, oneHome, readStorm},
 	{"locks", 3, rootOnly, oneHome, lockOften},

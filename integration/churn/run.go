@@ -99,6 +99,7 @@ func (d *director) logf(format string, args ...any) {
 // checkEverything compares all homes on all mounts, and all snapshots, with the model.
 func (d *director) checkEverything() {
 	d.cluster.AwaitHealthy()
+	d.restorePools()
 	d.checkEvictions()
 	for _, wk := range d.crew.workers {
 		for _, mount := range d.cluster.Clients {
