@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/figures"
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
 	"github.com/capstan-fs/capstan/bench/internal/locks"
+	"github.com/capstan-fs/capstan/bench/internal/migration"
 	"github.com/capstan-fs/capstan/bench/internal/outages"
 	"github.com/capstan-fs/capstan/bench/internal/ranks"
 	"github.com/capstan-fs/capstan/bench/internal/ranksim"
@@ -31,6 +32,7 @@ var commands = []command{
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
 	{"ranks", "slowed ranks with ideal pins, and with the balancer", ranks.Run},
 	{"changes", "watches and the audit log; needs inotifywait", watching.Run},
+	{"migration", "capstan migrate against capstan copy --verify, and its memory", migration.Run},
 	{"outages", "lockcert's outage checks on Capstan and other file systems", outages.Run},
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},

@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/rig"
 )
 
-// The figures of single features: whole programs, datasets, encryption, compression and changes.
+// The figures of single features: whole programs, datasets, encryption, compression, changes and migration.
 
 // featurePart has one table, and says below it when that was measured.
 func featurePart(name string, measure func(size sizes, out string) results, table func(results) string) part {
@@ -116,5 +116,11 @@ func measureChanges(size sizes, _ string) results {
 	r, _ := begin(size)
 	r.Changes = runAloud(rig.Self, "changes", fmt.Sprint("-n=", 5*size.Files), fmt.Sprint("-rounds=", size.Trials),
 		fmt.Sprint("-mounts=", size.Files/20))
+	return r
+}
+
+func measureMigration(size sizes, _ string) results {
+	r, _ := begin(size)
+	r.Migration = runAloud(rig.Self, "migration", fmt.Sprint("-n=", 5*size.Files), fmt.Sprint("-rounds=", size.Trials))
 	return r
 }

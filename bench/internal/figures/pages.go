@@ -31,6 +31,7 @@ var parts = []part{
 	featurePart("encryption", measureEncryption, encryptionTable),
 	featurePart("compression", measureCompression, compressionTable),
 	featurePart("changes", measureChanges, func(r results) string { return r.Changes }),
+	featurePart("migration", measureMigration, func(r results) string { return r.Migration }),
 }
 
 // section is the generated text between the lines <!-- figures: NAME --> and <!-- end --> of a page.

@@ -9,14 +9,15 @@ import (
 
 // results is all that one run has measured. The pages and the chart are functions of it.
 type results struct {
-	Date    string
-	Machine machine
-	Sizes   sizes
-	Peers   []peerResults // ratios are those of the first
-	Missing []string      // titles of the peers that are not installed
-	Pauses  map[string]pause
-	Ranks   []ranks.Result
-	Changes string // the table of bench changes
+	Date      string
+	Machine   machine
+	Sizes     sizes
+	Peers     []peerResults // ratios are those of the first
+	Missing   []string      // titles of the peers that are not installed
+	Pauses    map[string]pause
+	Ranks     []ranks.Result
+	Changes   string // the table of bench changes
+	Migration string // that of bench migration
 }
 
 type machine struct {
