@@ -163,6 +163,23 @@ func TestSnapshotsQuotasAndMirrorsOutlastAMigration(t *testing.T) {
 	c.Must("fsck")
 }
 
+// A new link changes no other name of its file, so the mirror does not visit those. It must not replace the
+// file, although all its objects are new.
+func TestAMirrorKeepsTheLinksOfAMovedFile(t *testing.T) {
+	c := snapCluster(t, oneOSD)
+	mnt := c.Mount()
+	addPool(t, c, mnt, "cold", "size=1")
+	sh(t, mnt, `mkdir -p home/{a,b,c}; seq 99999 >home/a/f; ln home/a/f home/b/f; sync home/a/f`)
+	c.Must("mirror", mnt+"/home", mnt+"/standby")
+	copied := sh(t, mnt, `stat -c %i standby/a/f`)
+	migrate(t, c, mnt+"/home", "--pool", "cold")
+	sh(t, mnt, `ln home/a/f home/c/f`)
+	c.Must("mirror", mnt+"/home", mnt+"/standby")
+	if now := sh(t, mnt, `stat -c %i standby/{a,b,c}/f | uniq`); now != copied {
+		t.Errorf("the names lead to the inodes\n%sand before to %s", now, copied)
+	}
+}
+
 // Each mount has read the files before, and so knows their old pool and the origin of the clone.
 func TestReleasedMountsFollowAMigration(t *testing.T) {
 	for _, version := range harness.Releases {

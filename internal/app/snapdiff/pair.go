@@ -117,26 +117,32 @@ func (p Pair) names(from, to getter) ([]string, bool, error) {
 	return slices.Compact(slices.Sorted(slices.Values(append(before, after...)))), fits && fitsToo, cmp.Or(oldErr, newErr)
 }
 
-// onlyMoved reports whether a file has gone to another pool between two snapshots, and has not changed
-// otherwise. All its objects are new then. Mounts before version 0.6.0 cannot tell.
-func onlyMoved(from, to getter) (bool, error) {
+// Moved reports whether a file has been moved to another pool between its two states. All its objects
+// are new then, so Ranges has all of it, unless nothing else has happened to the file.
+func (p Pair) Moved(from, to *nofollow.Node) (bool, error) {
+	moved, _, err := compareVersions(getterOf(from), getterOf(to))
+	return moved, err
+}
+
+// compareVersions finds no move through a mount before version 0.6.0.
+func compareVersions(from, to getter) (moved, changed bool, _ error) {
 	var change, moves [2]uint64
-	for i, get := range [...]getter{to, from} {
+	for i, get := range [...]getter{from, to} {
 		text, err := get(userxattr.SnapVersion)
 		if errors.Is(err, syscall.ENODATA) {
-			return false, nil
+			return false, true, nil
 		} else if err != nil {
-			return false, err
+			return false, true, err
 		}
-		if _, err := fmt.Sscan(text, &change[i], &moves[i]); err != nil || moves[0] == 0 {
-			return false, err
+		if _, err := fmt.Sscan(text, &change[i], &moves[i]); err != nil {
+			return false, true, fmt.Errorf("version %q: %w", text, err)
 		}
 	}
-	return change[0] == change[1] && moves[0] != moves[1], nil
+	return moves[0] != moves[1], change[0] != change[1], nil
 }
 
 func (p Pair) ranges(from, to getter, oldSize, newSize int64) (list []Range, _ error) {
-	if same, err := onlyMoved(from, to); same || err != nil {
+	if moved, edited, err := compareVersions(from, to); moved && !edited || err != nil {
 		return nil, err
 	}
 	before, fits, oldErr := changed(from, p.new)

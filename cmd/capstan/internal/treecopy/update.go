@@ -93,7 +93,23 @@ func (f *file) changedRanges() (_ []snapdiff.Range, known bool) {
 		return nil, true
 	}
 	ranges, err := f.pair.Ranges(f.was.base, f.src)
+	if err == nil && len(ranges) > 0 && f.movedWithSameData() {
+		return nil, true
+	}
 	return ranges, err == nil
+}
+
+// movedWithSameData reads a file that has changed its pool, since its objects no longer tell. Without a write,
+// its other names are not visited, and a new copy would part from them. After an error, it is copied.
+func (f *file) movedWithSameData() bool {
+	if f.old.Size != f.src.Size || !sameTime(f.old.Mtim, f.src.Mtim) {
+		return false
+	}
+	if moved, err := f.pair.Moved(f.was.base, f.src); !moved || err != nil {
+		return false
+	}
+	differs, err := f.compareData(f.job, f.src, f.old)
+	return differs == "" && err == nil
 }
 
 // patch changes the old file in place. It removes one that is left as a mix of two versions.
