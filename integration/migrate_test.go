@@ -264,6 +264,34 @@ func TestAMigrationSaysWhatItLeaves(t *testing.T) {
 	awaitRetired(t, c, "cold")
 }
 
+// One full OSD stops the writes of all programs, and moving files away from it must end that.
+func TestFilesLeaveAFullPool(t *testing.T) {
+	c := snapCluster(t, harness.Secure(), harness.Args("--osds", "3", "--pool-size", "1", "--osd-size", "128MiB"))
+	mnt := c.Mount()
+	for osd, class := range []string{"ssd", "hdd", "hdd"} {
+		c.Must("osd", "crush", "class", fmt.Sprint(osd), class)
+	}
+	c.Must("pool", "set", "meta", "class", "ssd")
+	c.Must("pool", "set", "data", "class", "hdd")
+	addPool(t, c, mnt, "flash", "size=1", "class=ssd")
+	c.AwaitClean()
+	must(t, setLayout(mkdir(t, mnt+"/d"), dirLayout+".pool", "flash"))
+	sh(t, mnt, `cd d; echo inline >small; for i in $(seq 8); do head -c 5M /dev/urandom >$i; done; sync .`)
+	shellIn(t, mnt, "No space left", "dd if=/dev/urandom of=d/large bs=1M conv=fsync status=none")
+	fillWithMetadata(t, c, mkdir(t, mnt+"/filler"))
+	const sums = `cksum d/*`
+	before := sh(t, mnt, sums)
+
+	if s := migrate(t, c, "--direct", "/d", "--from", "flash", "--pool", "data", "--record", "nightly"); s.Moved != 10 {
+		t.Errorf("it says %v", s)
+	}
+	testkit.Await(t, "programs can write again", func() error { return os.WriteFile(mnt+"/d/.new", noise(1, 1<<20), 0o644) })
+	if after := sh(t, c.Mount(), sums); after != before {
+		t.Errorf("the files read:\n%s\nbefore:\n%s", after, before)
+	}
+	c.Must("fsck")
+}
+
 // markLost makes reads of a short file's second megabyte fail, as after the loss of disks.
 func markLost(t *testing.T, c *harness.Cluster, path string) {
 	const size = 2 << 20

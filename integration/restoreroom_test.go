@@ -23,23 +23,7 @@ func TestRestoreOnAFullCluster(t *testing.T) {
 	sh(t, dir, "rm results; mv input renamed; head -c 30M /dev/urandom >>log")
 	shellIn(t, dir, "No space left", "dd if=/dev/urandom of=runaway bs=1M conv=fsync status=none")
 	refuses(t, c, []string{"no room", "--no-backup"}, "snap", "restore", snap)
-	// Metadata takes the rest, after which there are no snapshots either. A refusal does not show that
-	// the OSD stays full, since the rank may still free some space.
-	dirs := 0
-	testkit.Await(t, "a full OSD", func() error {
-		var err error
-		for ; err == nil; dirs++ {
-			name := fmt.Sprint(m, "/", dirs)
-			if err = os.Mkdir(name, 0o755); err == nil {
-				err = unix.Setxattr(name, "user.x", noise(byte(dirs), 60_000), 0)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
-		if out, _ := c.Run("health"); !strings.Contains(out, "OSD_FULL") { // it exits with 1 or 2 anyway
-			return fmt.Errorf("after %w, health says %s", err, out)
-		}
-		return nil
-	})
+	fillWithMetadata(t, c, m) // then there are no snapshots either
 
 	refuses(t, c, []string{"no room", "--no-backup"}, "snap", "restore", snap)
 	out, err := c.Run("snap", "restore", "--dry-run", snap) // it reports the lack of room if it gets a snapshot
@@ -94,4 +78,25 @@ func TestAnIncompleteMirrorShowsEverywhere(t *testing.T) {
 	if out, _ := c.Run("health"); strings.Contains(out, "MIRROR") {
 		t.Errorf("health says %s", out)
 	}
+}
+
+// fillWithMetadata makes numbered directories in dir until health reports a full OSD. A refusal alone does not
+// show that the OSD stays full, since the rank may still free some space.
+func fillWithMetadata(t *testing.T, c *harness.Cluster, dir string) {
+	t.Helper()
+	dirs := 0
+	testkit.Await(t, "a full OSD", func() error {
+		var err error
+		for ; err == nil; dirs++ {
+			name := fmt.Sprint(dir, "/", dirs)
+			if err = os.Mkdir(name, 0o755); err == nil {
+				err = unix.Setxattr(name, "user.x", noise(byte(dirs), 60_000), 0)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		if out, _ := c.Run("health"); !strings.Contains(out, "OSD_FULL") { // it exits with 1 or 2 anyway
+			return fmt.Errorf("after %w, health says %s", err, out)
+		}
+		return nil
+	})
 }

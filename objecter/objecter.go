@@ -53,6 +53,8 @@ type Options struct {
 	Ticket  *wire.FileTicket // of the file, if the key has a path
 	Tickets TicketSource     // if set, it is asked at every attempt, because tickets can be replaced
 
+	Relocating bool // see wire.OSDRelocating
+
 	// For snapshots and clones; see wire.OSDOp.
 	Keep        *wire.Keep
 	Snap, Other wire.SnapID
@@ -369,6 +371,9 @@ func (o *Objecter) sendOp(q *op) {
 	}
 	if q.opt.Granted {
 		flags |= wire.OSDGranted
+	}
+	if q.opt.Relocating {
+		flags |= wire.OSDRelocating
 	}
 	if q.atMember {
 		flags |= wire.OSDAnyMember

@@ -47,6 +47,7 @@ func TestWhoMayWriteIntoTheReserve(t *testing.T) {
 		refused  bool
 	}{
 		{955, 0, data, true},
+		{955, wire.OSDRelocating, data, true},
 		{955, wire.OSDGranted, data, false},
 		{965, wire.OSDGranted, data, true},
 		{965, wire.OSDFullTry, data, false},

@@ -104,6 +104,9 @@ const (
 	OSDLocate
 	// OSDLocateFrames: it may do so for compressed bytes too, and so may a member that can answer.
 	OSDLocateFrames
+	// OSDRelocating: the write moves data out of another pool, which may be the full one. So only the OSDs of
+	// its own PG need room.
+	OSDRelocating
 )
 
 // OSDOp is a vector of steps on one object; the frame's tid is the operation's, the instance is

@@ -212,6 +212,7 @@ func (c *copier) call(ctx context.Context, pool uint32, index uint64, ops ...wir
 	case writes:
 		ctx = c.patience
 		opt.Keep = c.keep.Load()
+		opt.Relocating = true
 		c.writes.Add(1)
 		c.OSDs.Submit(obj, ops, opt, done)
 	case pool == c.Pool:

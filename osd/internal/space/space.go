@@ -187,7 +187,7 @@ func (t *Tracker) Refuses(op *wire.OSDOp, most Fullness) bool {
 		if total == 0 || used <= dataLimit(total) || size+minHeadroom <= t.storeHeadroom(used) {
 			return false
 		}
-	case !t.env.Map.Full && most == HasRoom:
+	case most == HasRoom && (!t.env.Map.Full || op.Flags&wire.OSDRelocating != 0):
 		total, used := t.store.Space()
 		if total == 0 || used+t.reserved.bytes+4*size <= total/100*fullPct {
 			return false
