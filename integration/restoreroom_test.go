@@ -80,6 +80,21 @@ func TestAnIncompleteMirrorShowsEverywhere(t *testing.T) {
 	}
 }
 
+// The space of deleted files returns after the purge has ended, and only then can it record its run.
+func TestAPurgeOfAFullClusterRecordsItsRun(t *testing.T) {
+	c := snapCluster(t, harness.Args("--osds", "1", "--osd-size", "128MiB"))
+	m := c.Mount()
+	shellIn(t, mkdir(t, m+"/scratch"), "No space left", "dd if=/dev/urandom of=runaway bs=1M conv=fsync status=none")
+	fillWithMetadata(t, c, m)
+	c.Unmount(m)
+	time.Sleep(2 * time.Second) // the file must be unused for a second
+	out := c.Must("purge", "--direct", "/scratch", "--unused", "1s", "--apply", "--record", "nightly")
+	if !strings.Contains(out, "deleted 1 of ") {
+		t.Errorf("it says %s", out)
+	}
+	c.Must("purge", "--forget", "nightly")
+}
+
 // fillWithMetadata makes numbered directories in dir until health reports a full OSD. A refusal alone does not
 // show that the OSD stays full, since the rank may still free some space.
 func fillWithMetadata(t *testing.T, c *harness.Cluster, dir string) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,9 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/purgelog"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 )
+
+// spacePatience is how long the record of a finished run waits for the space that the run has freed.
+const spacePatience = time.Minute
 
 // withRecord lets a command that a timer starts report to capstan health. noun is what it calls a run, and
 // prefix precedes the names of its records.
@@ -62,12 +66,18 @@ func recordRun(ctx context.Context, conf *confFlags, r purgelog.Record, every ti
 	// A purge is most needed when the file system is too full for its record, so it runs anyway.
 	unrecorded := note(func(ctx context.Context, s *vfs.Session) error { return purgelog.Begin(ctx, s, r.Name, r.Path, every) })
 	failure := run()
-	return errors.Join(failure, note(func(ctx context.Context, s *vfs.Session) error {
+	end := func(ctx context.Context, s *vfs.Session) error {
 		if unrecorded != nil {
 			if err := purgelog.Begin(ctx, s, r.Name, r.Path, every); err != nil {
 				return err
 			}
 		}
 		return purgelog.End(ctx, s, r.Name, failure)
-	}))
+	}
+	err := note(end)
+	for waited := time.Duration(0); errors.Is(err, syscall.ENOSPC) && waited < spacePatience && ctx.Err() == nil; waited += time.Second {
+		time.Sleep(time.Second)
+		err = note(end)
+	}
+	return errors.Join(failure, err)
 }
