@@ -33,11 +33,15 @@ func (c *charge) current() int64 {
 	return c.bytes
 }
 
-// makeProject gives the home's owner a directory with a quota.
+// makeProject gives the home's owner a directory with a quota, or gives that a soft limit. Its usage will
+// cross that limit in both directions, and no call may fail for it within the grace period.
 func makeProject(t *turn) error {
 	projects := t.home.tree.Paths(func(e filetree.Entry) bool { return e.Quota != "" })
 	if len(projects) > 0 {
-		return errSkipped
+		if t.harm.Full {
+			return errSkipped
+		}
+		return t.command("quota set %s --soft-bytes %d", t.inHome(pick(t.rng, projects...)), 1+t.rng.IntN(objectBytes))
 	}
 	name := t.unique("p")
 	return t.calls(differ.Step{Op: "mkdir", Path: name, Mode: 0o755},
