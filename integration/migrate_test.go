@@ -264,6 +264,26 @@ func TestAMigrationSaysWhatItLeaves(t *testing.T) {
 	awaitRetired(t, c, "cold")
 }
 
+func TestOneFileMoves(t *testing.T) {
+	c := snapCluster(t, oneOSD)
+	mnt := c.Mount()
+	addPool(t, c, mnt, "cold", "size=1")
+	sh(t, mnt, `mkdir -p d/sub; seq 9999 | tee top d/a d/b d/sub/a >d/other; ln -s a d/symlink`)
+	for _, path := range [][]string{{mnt + "/d/a"}, {"--direct", "/d/b"}, {"--direct", "top"}} {
+		if s := migrate(t, c, append(path, "--pool", "cold")...); s.Moved != 1 || s.Files != 1 {
+			t.Errorf("%s: it says %v", path, s)
+		}
+	}
+	for path, want := range map[string]string{"/d/other/": "not a directory", "/d/other/a": "not a directory",
+		"/d/absent": "no such file", "/d/symlink": "no symbolic link"} {
+		authRefused(t, c, want, "migrate", mnt+path, "--pool", "cold")
+		authRefused(t, c, want, "migrate", "--direct", path, "--pool", "cold")
+	}
+	if found := sh(t, mnt, `"$1" find . --pool cold | sort | xargs`, harness.Binary(t)); strings.TrimSpace(found) != "./d/a ./d/b ./top" {
+		t.Errorf("the pool has %s", found)
+	}
+}
+
 // One full OSD stops the writes of all programs, and moving files away from it must end that.
 func TestFilesLeaveAFullPool(t *testing.T) {
 	c := snapCluster(t, harness.Secure(), harness.Args("--osds", "3", "--pool-size", "1", "--osd-size", "128MiB"))

@@ -24,7 +24,7 @@ type migrateFlags struct {
 func migrateCmd() *cobra.Command {
 	f := &migrateFlags{}
 	cmd := &cobra.Command{Use: "migrate PATH", Short: "Move the data of files to another pool", RunE: f.run,
-		Long: `Moves the data of the files below the directory PATH to the pool. Their names, inode numbers, links,
+		Long: `Moves the data of the file PATH, or of all files below it, to the pool. Names, inode numbers, links,
 times and snapshots stay. A file that is open on any host or changes meanwhile is skipped and counted. The
 old copy is removed only after the new one was read back. Run the command again to continue. It changes no
 directory's layout, so new files go where they went before.`}
@@ -89,7 +89,7 @@ func (f *migrateFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if !f.direct {
-		if tree, err = scratch.OnMount(tree.Path); err != nil {
+		if tree, err = scratch.OnMountOrFile(tree.Path); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -79,7 +80,7 @@ func (m *Migration) Totals() MigrationTotals {
 	return t
 }
 
-// Run migrates a tree. When ctx ends, the files in progress stay where they were.
+// Run migrates a tree, or one file. When ctx ends, the files in progress stay where they were.
 func (m *Migration) Run(ctx context.Context, s *vfs.Session, tree Tree) (err error) {
 	if s.ReadOnly || s.RootPath != "/" || s.Client.SquashesRoot() {
 		return errMoveKey
@@ -95,6 +96,16 @@ func (m *Migration) Run(ctx context.Context, s *vfs.Session, tree Tree) (err err
 	}
 	m.throttle = newThrottle(m.Rate)
 	skipVolumes := !m.Since.IsZero() && !m.IncludeVolumes
+	err = tree.orFile(func(t Tree) error {
+		tree = t
+		return s.Do("walk", func(c *vfs.Call) error {
+			_, err := t.find(c)
+			return err
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", path.Join(tree.Path, tree.only), err)
+	}
 	return m.run(ctx, s, tree, plan{chore: m, exclude: m.Exclude, jobs: m.Jobs, skipVolumes: skipVolumes, onError: m.OnError})
 }
 

@@ -114,11 +114,11 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 		if err := s.chore.prepare(ctx, c); err != nil {
 			return err
 		}
-		return s.work(ctx, c, ino)
+		return s.work(ctx, c, ino, tree.only)
 	})
 }
 
-func (s *sweep) work(ctx context.Context, c *vfs.Call, top wire.Ino) error {
+func (s *sweep) work(ctx context.Context, c *vfs.Call, top wire.Ino, only string) error {
 	var workers sync.WaitGroup
 	for range s.jobs {
 		workers.Go(func() {
@@ -127,7 +127,7 @@ func (s *sweep) work(ctx context.Context, c *vfs.Call, top wire.Ino) error {
 			}
 		})
 	}
-	s.list(ctx, c, top)
+	s.list(ctx, c, top, only)
 	close(s.queue)
 	workers.Wait()
 	if err := s.waiting.Wait(); err != nil {

@@ -1,8 +1,10 @@
 package scratch
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"syscall"
@@ -20,6 +22,27 @@ type Tree struct {
 
 	cluster string // of the mount that Path is on
 	ino     wire.Ino
+	only    string // unless empty, the one entry of the directory that belongs to the tree
+}
+
+// orFile runs use on the tree. If its path names no directory, it does so again on a tree of only that entry.
+func (t Tree) orFile(use func(Tree) error) error {
+	err := use(t)
+	dir, name := path.Split(t.Path)
+	if !errors.Is(err, syscall.ENOTDIR) || name == "" || name == "." || name == ".." || t.cluster != "" {
+		return err
+	}
+	return use(Tree{Path: cmp.Or(dir, "."), only: name})
+}
+
+// OnMountOrFile is OnMount for a path that may also name a file.
+func OnMountOrFile(path string) (found Tree, _ error) {
+	err := Tree{Path: path}.orFile(func(t Tree) (err error) {
+		found, err = OnMount(t.Path)
+		found.only = t.only
+		return err
+	})
+	return found, err
 }
 
 // OnMount returns the tree at a local path. The purge itself does not use the mount.

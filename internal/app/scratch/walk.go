@@ -75,14 +75,21 @@ func inPlace(c *vfs.Call, d *directory) (bool, error) {
 	return true, nil
 }
 
-// list queues the files below a directory.
-func (s *sweep) list(ctx context.Context, c *vfs.Call, top wire.Ino) {
+// list queues the files below a directory, or only the one with that name in it.
+func (s *sweep) list(ctx context.Context, c *vfs.Call, top wire.Ino, only string) {
 	c.K.Cancel = ctx.Done()
 	if err := c.May(top, perm.Read|vfs.Search); err != nil {
 		s.fail(s.top, err)
 		return
 	}
 	s.dirs.Add(1)
+	if only != "" {
+		root := &directory{Ino: top, State: newDirState(time.Time{})}
+		if _, err := s.visit(ctx, root, treewalk.Entry{Name: only, Kind: syscall.S_IFREG}); err != nil {
+			s.fail(s.pathOf(root, only), err)
+		}
+		return
+	}
 	walk := inowalk.Walk[*dirState]{Client: c.Client, Jobs: maxListers,
 		Caller: func() *client.Caller { return new(*c.K) },
 		Visit:  func(d *directory, e treewalk.Entry) (*directory, error) { return s.visit(ctx, d, e) },
