@@ -296,9 +296,9 @@ func TestFilesLeaveAFullPool(t *testing.T) {
 	addPool(t, c, mnt, "flash", "size=1", "class=ssd")
 	c.AwaitClean()
 	must(t, setLayout(mkdir(t, mnt+"/d"), dirLayout+".pool", "flash"))
-	sh(t, mnt, `cd d; echo inline >small; for i in $(seq 8); do head -c 5M /dev/urandom >$i; done; sync .`)
+	sh(t, mnt, `mkdir filler; cd d; echo inline >small; for i in $(seq 8); do head -c 5M /dev/urandom >$i; done; sync .`)
 	shellIn(t, mnt, "No space left", "dd if=/dev/urandom of=d/large bs=1M conv=fsync status=none")
-	fillWithMetadata(t, c, mkdir(t, mnt+"/filler"))
+	fillWithMetadata(t, c, mnt+"/filler")
 	const sums = `cksum d/*`
 	before := sh(t, mnt, sums)
 
