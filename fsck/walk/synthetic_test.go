@@ -87,6 +87,7 @@ func newInode(ino wire.Ino, mode uint32) *mds.InodeRecord {
 func fileInode(dir, f int) *mds.InodeRecord {
 	in := newInode(fileIno(dir, f), syscall.S_IFREG)
 	in.Size, in.ObjectSize = 1, 4<<20
+	in.Pool = syntheticParams.DataPool
 	if isLinked(dir, f) {
 		in.Nlink, in.Nest = 2, &mds.NestRecord{RBytes: 1, RFiles: 1}
 		in.Backs = []mds.BackPointer{{Dir: dirIno(dir), Name: fileName(f)}, {Dir: dirIno(dir), Name: "link"}}
