@@ -183,6 +183,7 @@ func (sh *guideShell) run(command string) (output string, failed bool) {
 // for the host's root.
 const systemctlStandIn = `#!/bin/bash
 set -e
+units=${0%/*}/units
 start() {
 	. etc/default/capstan
 	capstan server --dir "$PWD/var/lib/capstan" --osd-size 1GiB $CAPSTAN_OPTS >>log 2>&1 &
@@ -196,9 +197,9 @@ case "$*" in
 "start capstan" | "enable --now capstan") start ;;
 "stop capstan" | "disable --now capstan") stop ;;
 "restart capstan") stop; start ;;
-"enable --now capstan-"*@*.timer) test -e "$UNITS/${3%@*}@.timer" ;;
+"enable --now capstan-"*@*.timer) test -e "$units/${3%@*}@.timer" ;;
 "start capstan-purge@"* | "start capstan-migrate@"*)
-	name=${2#*@} unit=$UNITS/${2%@*}@.service
+	name=${2#*@} unit=$units/${2%@*}@.service
 	eval "$(sed -n 's/^Environment=//p' "$unit")"
 	. "etc/default/${2%@*}.$name"
 	eval "$(sed -n "s,^ExecStart=/usr/bin/,,; T; s/%i/$name/; p" "$unit")"
@@ -238,6 +239,9 @@ func newGuideSite(t *testing.T, disksPerServer int) *guideSite {
 	if err := os.WriteFile(filepath.Join(onPath, "systemctl"), []byte(systemctlStandIn), 0o755); err != nil {
 		t.Fatal(err)
 	}
+	units, err := filepath.Abs("../deploy/systemd")
+	must(t, err)
+	must(t, os.Symlink(units, filepath.Join(onPath, "units")))
 	disk := serverDir
 	for i := range disksPerServer {
 		disk += fmt.Sprint(" --osd srv/disk", i+1)
@@ -305,7 +309,8 @@ func (s *guideSite) mount(host string) *harness.Node {
 
 func (s *guideSite) play(page doctest.Page, step doctest.HostStep) {
 	h := s.host(step.Host)
-	command := strings.NewReplacer(" /", " "+h.Dir+"/", "TOKEN", s.token).Replace(step.Command)
+	const inFileSystem = "--direct /" // such a path is not on the host
+	command := strings.NewReplacer(inFileSystem, inFileSystem, " /", " "+h.Dir+"/", "TOKEN", s.token).Replace(step.Command)
 	testkit.Await(s.t, step.Command, func() error {
 		output, exit := h.Run(command)
 		output = strings.ReplaceAll(output, h.Dir, "")

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -12,9 +11,6 @@ import (
 
 // TestSiteGuide types "Set up a site" on three servers and two clients, and then uses the site.
 func TestSiteGuide(t *testing.T) {
-	units, err := filepath.Abs("../deploy/systemd")
-	must(t, err)
-	t.Setenv("UNITS", units)
 	s := newGuideSite(t, 1)
 	server, admin, login := s.host("node1"), s.host("admin1"), s.host("login1")
 	admin.Must("capstan join " + s.token + serverDir + " --client")
