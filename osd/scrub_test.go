@@ -32,6 +32,7 @@ type trio struct {
 	sentFor  []Fetch      // reads beside the cores, which nobody finishes but a test
 	holdJobs [3]bool      // its background jobs go there too
 	freed    [3]int       // bytes of the buffers that it has returned
+	links    [3]slowLink  // towards it
 }
 
 func newTrio(t *testing.T) *trio { return newTrioWith(t, Config{}) }
@@ -103,12 +104,14 @@ func (w *trio) run(ticks int) {
 						w.t.Errorf("%T to osd.%d: said to have the sum %08x, and has %08x", s.Msg, s.To, s.CRC, crc)
 					}
 					w.prefetch(s.To, s.Msg)
-					w.osds[s.To].Step(&Event{Kind: EvPeer, Now: w.now, From: inst(uint32(i)), Msg: s.Msg, Data: data, Sums: wire.SumBlocks(nil, data)})
+					w.links[s.To].send(&Event{Kind: EvPeer, Now: w.now, From: inst(uint32(i)), Msg: s.Msg, Data: data, Sums: wire.SumBlocks(nil, data)})
+					w.links[s.To].deliver(w.osds[s.To], w.now)
 				}
 			}
 		}
 		w.now += 1e8
-		for _, o := range w.osds {
+		for i, o := range w.osds {
+			w.links[i].deliver(o, w.now)
 			o.Step(&Event{Kind: EvTick, Now: w.now})
 		}
 	}

@@ -31,6 +31,8 @@ const (
 	MaxOrder = 16
 	// batchBytes is about how much one job reads or installs.
 	batchBytes = 1 << 20
+	// maxStartResends is the most resend timeouts for which a learner keeps the nonce of a LearnReq.
+	maxStartResends = 100
 )
 
 // LearnerObjects is the learner's view of its own objects.
@@ -67,7 +69,7 @@ type Learner struct {
 	rules learnerRules
 	env   *env.Env
 	state state  // as last submitted
-	nonce uint64 // of the newest request
+	nonce uint64 // of the newest LearnReq; CopyNext has it too
 	progress
 }
 
@@ -85,6 +87,9 @@ type progress struct {
 	askedAt int64        // when LearnReq, CopyNext or the last acknowledgement left
 	listing bool         // CopyNext is unanswered
 	partial *partial
+
+	renewAt  int64 // from then on, a LearnReq has a new nonce
+	patience int64 // for how long the last nonce was to be kept
 
 	suppliers   []*supplier     // once started; the primary is the first
 	primaryOnly map[string]bool // missing objects that a member could not supply
@@ -149,7 +154,7 @@ func (l *Learner) askToStart() {
 	if s.Primary == wire.NoOSD {
 		return
 	}
-	l.nonce++
+	l.renewNonceIfDue()
 	l.askedAt = l.env.Now
 	m := &wire.LearnReq{PG: s.PG, Interval: s.Interval, Epoch: l.env.Map.Epoch, Nonce: l.nonce,
 		Complete: l.MayCount(), Last: l.Log.Last(), Sound: l.rules.mayUseLog()}
@@ -158,6 +163,19 @@ func (l *Learner) askToStart() {
 		m.Versions, m.Objects = l.Log.Summary()
 	}
 	l.env.Out.Send(s.Primary, m)
+}
+
+// renewNonceIfDue gives up on an answer that may have been lost. The primary answers each nonce once, and
+// sends its entries again with each answer. The answer may only be waiting in a long queue, which those
+// entries would keep long, so each nonce is kept for twice as long as the one before.
+func (l *Learner) renewNonceIfDue() {
+	e := l.env
+	if e.Now < l.renewAt {
+		return
+	}
+	l.nonce++
+	l.patience = min(max(2*l.patience, e.ResendNs), maxStartResends*e.ResendNs)
+	l.renewAt = e.Now + l.patience
 }
 
 // OnStart begins where the primary says.
@@ -289,7 +307,6 @@ func (l *Learner) next() {
 	}
 	l.Window.serve()
 	if !l.listed && !l.listing && l.unordered() <= MaxOrder {
-		l.nonce++
 		l.listing, l.askedAt = true, l.env.Now
 		l.env.Out.Send(s.Primary, &wire.CopyNext{PG: s.PG, Interval: s.Interval, Nonce: l.nonce, After: l.cursor})
 	}
@@ -336,8 +353,12 @@ func (l *Learner) Tick() {
 }
 
 // OnRange compares a range of names. It leaves objects that an entry after m.At changes to Apply.
+// The answer to any repetition of the request will do, while the log still has those entries.
 func (l *Learner) OnRange(m *wire.CopyRange) {
 	if l.Set.Role != acting.Learner || !l.started || m.Nonce != l.nonce || m.After != l.cursor || l.listed {
+		return
+	}
+	if m.At.Less(l.Log.Tail()) {
 		return
 	}
 	newer := map[string]bool{}
