@@ -35,7 +35,7 @@ func kind(name string, play func(*trial)) site.Fault {
 	return site.Fault{Name: name, Inject: func(in site.Injector) (string, func()) {
 		t := &trial{Injector: in, dir: fmt.Sprintf("%s-%08x", name, in.Rand.Uint32()),
 			away: in.Cluster.MountGuest(), other: in.Cluster.Clients[0]}
-		t.other.Must(fmt.Sprintf("mkdir mnt/%s && sync mnt", t.dir))
+		t.other.Must(fmt.Sprintf("mkdir mnt/%s && sync mnt/%[1]s", t.dir))
 		_, t.holder = in.Cluster.Roles()
 		play(t)
 		t.other.Must("rm -r mnt/" + t.dir)
