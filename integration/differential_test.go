@@ -37,7 +37,7 @@ func TestDifferentialInPods(t *testing.T) {
 	local := ext4Dir(t)
 	c := harness.Up(t)
 	key := filepath.Join(c.Dir, "volume.conf")
-	c.Must("volume", "create", "v", "--size", "1GiB", "--mode", "0755")
+	c.Must("volume", "create", "v", "--size", "1TiB", "--mode", "0755") // sparse files count in full
 	c.Must("volume", "key", "v", "--out", key)
 	runDifferential(t, c.Mount("--conf", key, "-o", podOptions), c.Mount("--conf", key, "-o", podOptions), local, mdsPIDs(c))
 }
