@@ -230,7 +230,7 @@ func (fs *fileSystem) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.
 func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	k := fs.caller(&in.InHeader)
 	s := setattr(in)
-	if s.Set == 0 && fs.watches && k.Idmapped == nil && thread.Chowns(in.Pid) {
+	if s.Set == 0 && fs.watches && thread.Chowns(in.Pid) && fs.idmap.identify(&k) {
 		s.Set = wire.SetKillSuid
 	}
 	a, err := fs.changeAttrs(&k, in, s)

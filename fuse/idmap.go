@@ -19,7 +19,8 @@ import (
 // idmap serves a connection that allows idmapped mounts. Its requests carry ids only if they create an
 // inode, whichever mount they come through (I1). A nil *idmap records nothing.
 type idmap struct {
-	fs *fileSystem
+	fs     *fileSystem
+	device uint64
 
 	mu      sync.Mutex
 	names   map[entryName]lookedUp
@@ -53,8 +54,8 @@ const (
 
 var _ client.Idmapped = (*idmap)(nil)
 
-func newIdmap(fs *fileSystem) *idmap {
-	return &idmap{fs: fs, names: map[entryName]lookedUp{}, threads: map[uint32]hostIDs{}}
+func newIdmap(fs *fileSystem, device uint64) *idmap {
+	return &idmap{fs: fs, device: device, names: map[entryName]lookedUp{}, threads: map[uint32]hostIDs{}}
 }
 
 // complete fills in what a request's header leaves open. A file server's thread acts for one user after
@@ -78,6 +79,20 @@ func (m *idmap) complete(k *client.Caller, fresh bool) {
 		m.mu.Unlock()
 	}
 	k.UID, k.GID = ids.uid, ids.gid
+}
+
+// identify gives a caller the ids that it has in this file system, or reports that they cannot be known.
+// It reads the caller's mount table, which is too slow for all but rare requests.
+func (m *idmap) identify(k *client.Caller) bool {
+	if m == nil {
+		return true
+	}
+	uid, gid := thread.IDs(k.PID)
+	if uid == noID || !thread.SeesOnlyPlainMounts(k.PID, m.device) {
+		return false
+	}
+	k.UID, k.GID, k.Idmapped = uid, gid, nil
+	return true
 }
 
 // put evicts any one record if the map is full.

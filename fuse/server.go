@@ -232,7 +232,7 @@ func (s *Server) attach(o options) *notifier {
 	s.fs.hold = hold.Start(unmounting{s.fs}, s.point.dev, s.log)
 	s.dev.hold = s.fs.hold
 	if o.idmap && s.dev.protocol.flags&fuse.CAP_ALLOW_IDMAP != 0 {
-		s.fs.idmap = newIdmap(s.fs)
+		s.fs.idmap = newIdmap(s.fs, s.point.dev)
 	} else if o.idmap {
 		s.log.Info().Msg("idmapped mounts of this mount need Linux 6.12")
 	}

@@ -143,3 +143,34 @@ func kernelOffersIdmap(t *testing.T) bool {
 	must(t, err)
 	return os.Getenv("CAPSTAN_FUSE_PROTOCOL") == "" && (major > 6 || major == 6 && minor >= 12)
 }
+
+// A volume's mount allows idmapping, so the kernel does not name the caller, and it leaves this check to
+// the file system.
+func TestEmptyChownOfASetIDFileOnAVolume(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	node := c.Mount("-o", "allow_other,idmap")
+	file := node + "/program"
+	check := func(who account, path string, wantErr unix.Errno, wantMode uint32) {
+		t.Helper()
+		makeOwned(t, file, firstUser.id, teamGroup, 0o6755)
+		what := fmt.Sprintf("chown(-1, -1) by %+v", who)
+		expectErrno(t, what, who.do(func() error { return unix.Chown(path, -1, -1) }), wantErr)
+		if got := lstatOf(t, file).Mode & 0o7777; got != wantMode {
+			t.Errorf("%s left mode %o, want %o", what, got, wantMode)
+		}
+		must(t, os.Remove(file))
+	}
+	check(secondUser, file, unix.EPERM, 0o6755)
+	check(firstUser, file, 0, 0o755)
+	check(account{id: secondUser.id, caps: 1 << unix.CAP_FOWNER}, file, 0, 0o755)
+	check(account{}, file, 0, 0o755)
+	if !kernelOffersIdmap(t) {
+		return
+	}
+	// Here the owner has another id than the file, and must not be refused as a stranger.
+	pod, err := mountIdmapped(t, node)
+	must(t, err)
+	makeOwned(t, file, firstUser.id, teamGroup, 0o6755)
+	owner := account{id: podBase + firstUser.id}
+	must(t, owner.do(func() error { return unix.Chown(pod+"/program", -1, -1) }))
+}

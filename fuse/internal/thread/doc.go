@@ -5,6 +5,7 @@
 //	status.go   signals, process, program and ids; these files never wait
 //	call.go     the system call in which a thread waits for the mount
 //	files.go    reading that without a deadlock on old kernels
+//	mounts.go   whether a thread may use an idmapped mount
 //	tookin.go   whether a thread has gone on after its answer
 //
 // Threads are named by their ids, as in the header of a request. The id 0 is no thread.
