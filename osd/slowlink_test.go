@@ -80,3 +80,39 @@ func TestALearnerStartsSoonAfterItsPrimaryHearsIt(t *testing.T) {
 		t.Errorf("not started: %+v", w.osds[2].Query(w.now))
 	}
 }
+
+// The log tells which objects have changed since a listing was made. Once it no longer reaches back to
+// the listing, an object that was created since would look like a surplus one, and be deleted.
+func TestALearnerIgnoresAListingOlderThanItsLog(t *testing.T) {
+	w := newTrio(t)
+	w.missWrite()
+	pg := w.osds[2].pgs[testPG]
+	pg.learner.Invalidate()
+	pg.learner.Begin()
+	var late *wire.CopyRange
+	w.lose = func(_ wire.OSDID, m wire.Message) bool {
+		listing, isListing := m.(*wire.CopyRange)
+		if late == nil {
+			late = listing
+		}
+		return isListing
+	}
+	w.run(10)
+	if late == nil {
+		t.Fatal("the primary has sent no listing")
+	}
+	w.put("created", "data")
+	created := pg.log.Last()
+	for writes := 0; pg.log.Tail().Less(created); writes++ {
+		if writes == 10000 {
+			t.Fatal("the learner does not trim its log")
+		}
+		w.put("o", "newer")
+	}
+	w.osds[2].Step(&Event{Kind: EvPeer, Now: w.now, From: inst(0), Msg: late})
+	w.lose = nil
+	w.run(30)
+	if got := w.at(2, "created"); got != "data" || !pg.learner.Complete() {
+		t.Errorf("osd.2 has %q: %+v", got, w.osds[2].Query(w.now))
+	}
+}
