@@ -301,7 +301,7 @@ func takeOverReleasedMount(t *testing.T, version string) {
 
 	s.Kill("mds.a", "mds.b")
 	s.Start()
-	saysEventually(t, s.Cluster, []string{s.mnt, "0.6.0"}, "versions")
+	saysEventually(t, s.Cluster, []string{s.mnt, "0.7.0"}, "versions")
 	expectPrefix(t, s.mnt+"/buffered", "not synced")
 }
 

@@ -6,7 +6,9 @@ import "github.com/capstan-fs/capstan/wire"
 const EOPNOTSUPP = 95
 
 // lastKinds holds the highest change kind of each level below wire.CurrentLevel.
-var lastKinds = [wire.CurrentLevel]byte{wire.Level1: 27, wire.Level2: 43, wire.Level3: 61, wire.Level4: 62, wire.Level5: 63}
+var lastKinds = [wire.CurrentLevel]byte{
+	wire.Level1: 27, wire.Level2: 43, wire.Level3: 61, wire.Level4: 62, wire.Level5: 63, wire.Level6: 63,
+}
 
 // LevelOf returns the protocol level that a monitor needs to read c.
 func LevelOf(c Change) wire.Level {

@@ -16,10 +16,11 @@ const (
 	Level3                  // version 0.3.0
 	Level4                  // version 0.4.0
 	Level5                  // version 0.5.0
-	Level6
+	Level6                  // version 0.6.0
+	Level7
 
 	// CurrentLevel is the level of this program.
-	CurrentLevel = Level6
+	CurrentLevel = Level7
 )
 
 // levelShift is the first bit of Hello.Features that announces levels. There is one bit for each
@@ -48,6 +49,7 @@ var releasedTypes = [CurrentLevel][]typeRange{
 	Level4: nil, // it added only fields
 	Level5: {{0x028, 0x028}, {0x130, 0x131}, {0x31c, 0x31d}, {0x340, 0x342}, {0x348, 0x349},
 		{0x4d0, 0x4d2}},
+	Level6: {{0x444, 0x444}},
 }
 
 // Level returns the level that added t.

@@ -63,6 +63,7 @@ var releasedLayouts = map[Level]string{
 	Level3: "62af2aada33c302d",
 	Level4: "f9faf379a13d15a1",
 	Level5: "4b092241c9a140ad",
+	Level6: "17c1db8406dd7efc",
 }
 
 func TestReleasedLevelsAreFrozen(t *testing.T) {

@@ -28,6 +28,7 @@ var releaseOfLevel = map[wire.Level]string{
 	wire.Level4: "0.4.0",
 	wire.Level5: "0.5.0",
 	wire.Level6: "0.6.0",
+	wire.Level7: "0.7.0",
 }
 
 func (v *Version) setLevel(level wire.Level) {
