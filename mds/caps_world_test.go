@@ -283,7 +283,7 @@ func (w *capWorld) client(name string) *capClient {
 		caps: map[wire.Ino]*clientCap{}, reply: map[wire.Tid]*wire.Reply{}, queued: map[wire.Tid]uint64{}, lease: map[string]uint32{}, dirty: map[wire.Ino]*wire.CapUpdate{}, want: map[wire.Ino]caps.Bits{}}
 	w.clients[key] = c
 	w.order = append(w.order, c)
-	c.send(1, &wire.SessionOpen{Instance: c.inst, Host: name})
+	c.send(1, &wire.SessionOpen{Instance: c.inst, Host: name, Features: wire.ClientRepeatsReads})
 	if c.open == nil {
 		w.t.Fatalf("%s: no session", name)
 	}

@@ -32,4 +32,6 @@ const (
 	ClientLoanZones
 	// ClientSquashedAsync makes no asynchronous request that Request.SafeForSquashed rejects.
 	ClientSquashedAsync
+	// ClientRepeatsReads repeats a read during which its session has lapsed, so it may lose Fr by timeout.
+	ClientRepeatsReads
 )

@@ -5,7 +5,7 @@ import "github.com/capstan-fs/capstan/wire"
 // Accounting goes on and off in random directories, and groups change, beside the other work. In the
 // end the whole tree must be counted. fsck then compares each table with the stored inodes.
 
-const features = wire.ClientSnapshots | wire.ClientOwners
+const features = wire.ClientSnapshots | wire.ClientOwners | wire.ClientRepeatsReads
 
 func setAccounting(dir wire.Ino, value string) *wire.Request {
 	return &wire.Request{Op: wire.OpSetxattr, Ino: dir, Xname: wire.QuotaAccountingXattr, Xval: []byte(value)}

@@ -1,11 +1,9 @@
 package fileio
 
 import (
-	"cmp"
 	"slices"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/objio"
@@ -18,11 +16,9 @@ import (
 // settle makes the OSDs tell the truth about a file, and returns its size. With Fr or Fw in hand no
 // other host buffers, and this one writes back its dirty pages and its buffer.
 func (f *Files) settle(o *op.Op, h *inode.Handle) (size uint64, err error) {
-	in, bits := h.Inode, caps.FileRd
+	in, bits := h.Inode, ioCap(h)
 	if in.InSnapshot() {
 		return in.Attr.Size, nil
-	} else if !h.Read {
-		bits = caps.FileWr
 	}
 	if err = h.Lost(); err == nil && in.IsFile() {
 		if err = f.Caps.Need(o, in, h, bits); err == nil && in.Kernel.Pages() && in.Use.Opens().ReadWrite > 0 {
@@ -69,31 +65,38 @@ func (f *Files) dataIn(o *op.Op, in *inode.Inode, r extent.Range) (data []extent
 }
 
 // Seek finds the first data, or the first hole, at or behind off. The end of the file counts as a hole.
-func (f *Files) Seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (found uint64, err error) {
-	err = f.inOneLife(o, func() (err error) {
-		found, err = f.seek(o, h, off, hole)
-		return err
+func (f *Files) Seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (uint64, error) {
+	var found, size uint64
+	err := f.untilCurrent(o, func() error {
+		if _, err := f.settle(o, h); err != nil {
+			return err
+		}
+		return f.search(o, h, func(present uint64) (err error) {
+			size = present
+			found, err = f.seek(o, h.Inode, off, size, hole)
+			return err
+		})
 	})
-	return found, err
+	switch {
+	case err != nil:
+		return 0, err
+	case off >= size || !hole && found >= size:
+		return 0, syscall.ENXIO
+	}
+	return found, nil
 }
 
-func (f *Files) seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (uint64, error) {
-	in := h.Inode
-	size, err := f.settle(o, h)
+// seek returns size if it finds nothing.
+func (f *Files) seek(o *op.Op, in *inode.Inode, off, size uint64, hole bool) (uint64, error) {
 	switch dense := !in.IsFile() || in.Inline.Active() || lacksHoles(in, size); {
-	case err != nil || off >= size:
-		return 0, cmp.Or(err, error(syscall.ENXIO))
-	case dense && hole:
+	case off >= size, dense && hole:
 		return size, nil
 	case dense:
 		return off, nil
 	case hole:
 		return f.nextHole(o, in, off, size)
 	}
-	if off, err = f.nextData(o, in, off, size); err == nil && off >= size {
-		return 0, syscall.ENXIO
-	}
-	return off, err
+	return f.nextData(o, in, off, size)
 }
 
 // nextHole returns the first offset from at on that holds no data, or size.
@@ -188,6 +191,7 @@ type rangeCopy struct {
 	from, to *inode.Handle
 	at       uint64
 	shift    uint64 // added to get the destination's offset, modulo 2^64
+	end      uint64 // falls if the source is truncated meanwhile
 	moved    uint64
 	life     uint64 // of the client when the source was settled
 }
@@ -205,8 +209,9 @@ func (f *Files) Copy(o *op.Op, from *inode.Handle, fromOff uint64, to *inode.Han
 	}
 	// The data counts against dirty_max. A small file may have been prefetched, so it goes through the cache.
 	o.Uncached, o.Loan = size > copyWrite, nil
-	for end := fromOff + min(n, size-fromOff, maxCopyRange); err == nil && cp.at < end && cp.moved < maxCopy; {
-		err = cp.step(end, size)
+	cp.end = fromOff + min(n, size-fromOff, maxCopyRange)
+	for err == nil && cp.at < cp.end && cp.moved < maxCopy {
+		err = cp.step()
 	}
 	if cp.at > fromOff {
 		return cp.at - fromOff, nil // after an error the next call meets it again
@@ -221,37 +226,45 @@ func (cp *rangeCopy) with(h *inode.Handle) *inode.Handle {
 }
 
 // survey finds the data of the first chunk behind any hole at cp.at, and where that chunk ends.
-func (cp *rangeCopy) survey(end, size uint64) (data []extent.Range, _ uint64, err error) {
-	in, start := cp.with(cp.from).Inode, cp.at
+func (cp *rangeCopy) survey() (data []extent.Range, end uint64, _ error) {
+	in := cp.with(cp.from).Inode
 	if cp.life != cp.Sessions.Life {
 		cp.life = cp.Sessions.Life
-		_, err = cp.settle(cp.o, cp.from)
+		if _, err := cp.settle(cp.o, cp.from); err != nil {
+			return nil, 0, err
+		}
 	}
-	if err == nil && in.Attr.Sparse {
-		start, err = cp.nextData(cp.o, in, start, size)
-	}
-	if err == nil && start < end {
-		end = min(end, start+uint64(min(max(cp.Data.Budget.Limit()/4/extent.BlockBytes, 1)*extent.BlockBytes, copyChunk)))
-		data, err = cp.dataIn(cp.o, in, extent.Between(start, end))
-	}
+	err := cp.search(cp.o, cp.from, func(size uint64) (err error) {
+		cp.end = min(cp.end, size)
+		start := cp.at
+		end = cp.end
+		if in.Attr.Sparse && start < end {
+			start, err = cp.nextData(cp.o, in, start, size)
+		}
+		if err == nil && start < end {
+			end = min(end, start+uint64(min(max(cp.Data.Budget.Limit()/4/extent.BlockBytes, 1)*extent.BlockBytes, copyChunk)))
+			data, err = cp.dataIn(cp.o, in, extent.Between(start, end))
+		}
+		return err
+	})
 	return data, end, err
 }
 
 // step copies the hole at cp.at, if there is one, and a chunk behind it.
-func (cp *rangeCopy) step(limit, size uint64) error {
+func (cp *rangeCopy) step() error {
 	var data []extent.Range
 	var end uint64
-	err := cp.inOneLife(cp.o, func() (err error) {
-		data, end, err = cp.survey(limit, size)
+	err := cp.untilCurrent(cp.o, func() (err error) {
+		data, end, err = cp.survey()
 		return err
 	})
-	for i := 0; i < len(data) && err == nil; i++ {
+	for i := 0; i < len(data) && err == nil && data[i].Off < cp.end; i++ {
 		if r := data[i]; cp.holeUpTo(r.Off, &err) {
 			cp.o.Unlock(0)
 			err = cp.Data.WithCopyMemory(cp.o, cp.to.Inode.Ino, int64(r.Len()), func() error { return cp.copyData(r) })
 		}
 	}
-	cp.holeUpTo(end, &err)
+	cp.holeUpTo(min(end, cp.end), &err)
 	return err
 }
 
@@ -270,7 +283,9 @@ func (cp *rangeCopy) copyData(r extent.Range) error {
 	if err != nil {
 		return err
 	}
-	data = append(slices.Clip(data), make([]byte, r.Len()-uint64(len(data)))...) // it may have been truncated
+	if n := uint64(len(data)); n < r.Len() { // the source has been truncated
+		cp.end = r.Off + n
+	}
 	for part := range slices.Chunk(data, copyWrite) {
 		if err := cp.Write(cp.o, cp.with(cp.to), part, cp.at+cp.shift, WriteFlags{Kill: !cp.o.Thread && cp.o.UID != 0}); err != nil {
 			return err

@@ -126,6 +126,7 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 	if err := f.collectWrites(o, in); err != nil {
 		return none, err
 	}
+	view, hadCap := viewOf(in), in.Cap.ID() != 0
 	m, version, cacheable := b.Detail(), b.Version(), in.Knows(wire.MaskFile)
 	if cacheable {
 		size = in.Attr.Size
@@ -136,6 +137,10 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 	}
 	if err == nil {
 		err = f.resolveBlocks(o, in, m, size)
+	}
+	// The file need not be open, so the client may have released its cap to let the file move.
+	if released := hadCap && in.Cap.ID() == 0; err == nil && (released || !view.current()) {
+		return none, nil
 	}
 	if err == nil && cacheable {
 		b.Counted(m, version, in.Use.Opens().Write > 0)

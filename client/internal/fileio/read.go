@@ -23,37 +23,28 @@ func usable(h *inode.Handle) error {
 	return syscall.EINVAL
 }
 
-// inOneLife repeats a call that reads objects until no eviction has come between its caps and its result.
-// An evicted client no longer keeps a file from being purged, and absent objects look like holes.
-func (f *Files) inOneLife(o *op.Op, call func() error) error {
-	for {
-		life := f.Sessions.Life
-		err := call()
-		f.Sessions.CheckFence(o, life, err)
-		if life == f.Sessions.Life || errors.Is(err, op.ErrInterrupted) {
-			return err
-		}
-		if o.Loan != nil {
-			o.Loan.Return()
-		}
-	}
-}
-
 // Read reads r. With page the kernel keeps the result. Such a read does not wait for caps here (B3):
 // without Fc its pages count as outdated.
 func (f *Files) Read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
 	return f.ReadAfter(o, h, r, page, func() error { return nil })
 }
 
-// ReadAfter is Read for a caller that waits for caps itself, in admit. That runs again after an eviction.
+// ReadAfter is Read for a caller that waits for caps itself, in admit. That runs again if the read is repeated.
 func (f *Files) ReadAfter(o *op.Op, h *inode.Handle, r extent.Range, page bool, admit func() error) (data []byte, _ error) {
-	err := f.inOneLife(o, func() (err error) {
+	outdated := false
+	err := f.untilCurrent(o, func() (err error) {
+		if outdated { // admit may let a read go on without Fr, whose grant brings the new layout and size
+			if err := f.Caps.Await(o, h.Inode, capability.Need{Bits: caps.FileRd, Range: r, Handle: h}); err != nil {
+				return err
+			}
+		}
 		if err = admit(); err == nil && h.Inode.Stranded {
 			err = f.Sessions.AwaitReclaim(o)
 		}
 		if err == nil {
 			data, err = f.read(o, h, r, page)
 		}
+		outdated = errors.Is(err, errOutdated)
 		return err
 	})
 	if err != nil {
@@ -93,6 +84,17 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 	if data, isInline, err := f.Inline.Read(o, h, r); isInline || err != nil {
 		return data, err
 	}
+	view := viewOf(in)
+	data, err := f.readStored(o, h, r, page)
+	if err == nil && !view.current() {
+		return nil, errOutdated
+	}
+	return data, err
+}
+
+// readStored reads a live file that is not inline. A revoke of Fr waits for it.
+func (f *Files) readStored(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
+	in := h.Inode
 	counted := in.Holds(caps.FileRd)
 	beginRead := func() {
 		if counted {

@@ -18,7 +18,7 @@ import (
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
 	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
 	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientLoanZones | wire.ClientChanges |
-	wire.ClientSquashedAsync
+	wire.ClientSquashedAsync | wire.ClientRepeatsReads
 
 // Session is the one with a rank.
 type Session struct {
@@ -40,6 +40,7 @@ type Session struct {
 	life     uint64
 	previous wire.Instance // that was evicted
 	openSent int64
+	gaps     uint64 // counts the times that Valid was extended too late
 	renewSeq uint64
 	renewed  int64
 	renewals map[uint64]int64 // when each was sent
@@ -179,6 +180,9 @@ func (s *Session) ready() {
 
 // extend counts the validity from when the acknowledged message was sent, not from its reply.
 func (s *Session) extend(sent int64, wall wire.Time, agreed bool) {
+	if s.env.Now() >= s.Valid {
+		s.gaps++
+	}
 	s.Valid = max(s.Valid, sent+s.Validity)
 	s.Clock.observe(wall, sent, s.env.Now())
 	if s.Rank == 0 {

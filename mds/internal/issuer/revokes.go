@@ -287,7 +287,24 @@ func (r *Revokes) endOverdue(v *Revoke) bool {
 		r.caps.Leases.Drop(v.Lease)
 		return true
 	}
-	r.caps.seize(s, v.Cap, v.Cap.Owed()&^writeCaps)
-	r.caps.changed(r.Cache.Inode(wire.Ino(v.Cap.Ino)))
+	in := r.Cache.Inode(wire.Ino(v.Cap.Ino))
+	reads := v.Cap.Owed() & lateReadCaps(s, in)
+	if reads != 0 {
+		r.Sessions.Want(s)
+	}
+	r.caps.seize(s, v.Cap, v.Cap.Owed()&^(writeCaps|reads))
+	r.caps.changed(in)
 	return !v.Cap.Revoking()
+}
+
+// lateReadCaps returns the caps on in under which a silent client may have sent a read that it would still
+// believe. Such a read takes a removed object for a hole, so only a fence ends those caps (AO).
+func lateReadCaps(s *sessions.Session, in *cache.Inode) caps.Bits {
+	switch {
+	case s.Features&wire.ClientRepeatsReads != 0 || s.State() == sessions.Dead:
+		return 0
+	case in.IsDir():
+		return caps.FileCache // the read delegation stands for Fr on the files
+	}
+	return caps.FileRd
 }
