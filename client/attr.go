@@ -37,6 +37,9 @@ func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, show func(*op.Op
 			defer func() { c.bugs.attrs.put(ino, in.ShowOnce()) }()
 		}
 		blocks, err := c.names.Stat(o, in, forStat)
+		if err == nil && forStat { // the kernel may check a permission next
+			err = c.permit.Adopt(o, in)
+		}
 		if err == nil && show == nil {
 			a, err = c.kernel.Getattr(o, in)
 		} else if err == nil {
@@ -61,7 +64,12 @@ type SetAttr struct {
 
 // Setattr changes attributes. The answer has no timeout.
 func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
-	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (Attr, error) { return c.names.Setattr(o, in, s.Set, s.Attr) })
+	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (Attr, error) {
+		if err := c.permit.ConfirmSetattr(o, in, s.Set); err != nil {
+			return Attr{}, err
+		}
+		return c.names.Setattr(o, in, s.Set, s.Attr)
+	})
 }
 
 // Fsetattr is Setattr through an open file. It fails if that has lost its locks or its data.
@@ -117,6 +125,9 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 		return c.virtualXattr(k, ino, name)
 	}
 	all, err := c.xattrs(k, ino)
+	if err == nil && permission.GoesByMode(name) && !InSnapshot(ino) {
+		_, err = named(c, k, ino, func(o *op.Op, in *inode.Inode) (any, error) { return nil, c.permit.Confirm(o, in, perm.Read) })
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -92,6 +92,7 @@ func (fs *fileSystem) callerOf(h *fuse.InHeader) client.Caller {
 func (fs *fileSystem) callerWith(h *fuse.InHeader, freshIDs bool) client.Caller {
 	k := client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Killed: fs.killed, Op: opNames[h.Opcode%numOps], Ino: fs.ino(h.NodeId)}
 	k.Cancel, k.Progress = fs.dev.cancel(h.Unique)
+	k.Kernel = &fs.own
 	fs.idmap.complete(&k, freshIDs)
 	if fs.squash {
 		k.Squash()

@@ -1,15 +1,12 @@
 package fuse
 
 import (
-	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/fuse/internal/thread"
@@ -151,49 +148,5 @@ func (m *idmap) LookedUp(thread uint32, dir wire.Ino, name string, ino wire.Ino)
 
 // RefreshAuth implements client.Idmapped.
 func (m *idmap) RefreshAuth(ino wire.Ino, isDir, drain bool) error {
-	refresh := func(w *ownWalk, fd int) error {
-		if err := m.adoptAuth(ino, fd); err != nil || !drain {
-			return err
-		}
-		passed := make(chan struct{})
-		close(passed)
-		if err := holdInode(w, fd, &inodeHold{func() {}, passed}); !errors.Is(err, unix.EROFS) {
-			return err
-		}
-		return nil
-	}
-	own := &m.fs.own
-	if !isDir {
-		return own.withFile(ino, refresh)
-	}
-	for _, node := range m.fs.places.nodes(ino) {
-		fd, err := own.openDir(node)
-		if err != nil {
-			return err
-		}
-		w := &ownWalk{}
-		end := own.begin(w)
-		err = errors.Join(refresh(w, fd), unix.Close(fd))
-		end()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// adoptAuth stats an inode until the kernel has not ignored the reply (S1).
-func (m *idmap) adoptAuth(ino wire.Ino, fd int) error {
-	const patience, mask = time.Second, unix.STATX_UID | unix.STATX_GID | unix.STATX_MODE
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(100 * time.Microsecond) {
-		var x unix.Statx_t
-		want, err := m.fs.c.CachedAttr(ino)
-		for _, sync := range []int{unix.AT_STATX_FORCE_SYNC, unix.AT_STATX_DONT_SYNC} {
-			err = errors.Join(err, unix.Statx(fd, "", unix.AT_EMPTY_PATH|sync, mask, &x))
-		}
-		if err != nil || x.Uid == want.UID && x.Gid == want.GID && uint32(x.Mode) == want.Mode {
-			return err
-		}
-	}
-	return fmt.Errorf("the kernel has ignored the owner for %v", patience)
+	return m.fs.own.RefreshAuth(ino, isDir, drain)
 }

@@ -7,17 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 )
-
-// forExec is __FMODE_EXEC, which marks the OPEN of execve(2).
-const forExec = 0x20
 
 // checkOldProgram refuses to run a program of a snapshot if that would give the caller its privileges.
 // Otherwise a snapshot would keep a set-id program usable after it was deleted or fixed. The mode
 // itself must stay, for backups.
 func (fs *fileSystem) checkOldProgram(k *client.Caller, in *fuse.OpenIn) error {
 	ino := fs.ino(in.NodeId)
-	if in.Flags&forExec == 0 || !client.InSnapshot(ino) || !fs.mounted.refresh().suid {
+	if in.Flags&perm.ForExec == 0 || !client.InSnapshot(ino) || !fs.mounted.refresh().suid {
 		return nil
 	}
 	f, err := fs.c.Permissions(k, ino)

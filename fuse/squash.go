@@ -44,13 +44,6 @@ func (s squashing) accessXattr(h *fuse.InHeader, name string, rights uint32) fus
 	return fuse.OK
 }
 
-func openRights(flags uint32) uint32 {
-	if flags&forExec != 0 {
-		return unix.X_OK
-	}
-	return uint32(perm.OpenAccess(flags))
-}
-
 func (s squashing) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	if name != "." && name != ".." { // these resolve a file handle
 		if st := s.access(h, h.NodeId, unix.X_OK); !st.Ok() {
@@ -69,7 +62,7 @@ func (s squashing) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse
 }
 
 func (s squashing) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	if st := s.access(&in.InHeader, in.NodeId, openRights(in.Flags)); !st.Ok() {
+	if st := s.access(&in.InHeader, in.NodeId, uint32(perm.OpenAccess(in.Flags))); !st.Ok() {
 		return st
 	}
 	return s.fileSystem.Open(cancel, in, out)

@@ -120,7 +120,7 @@ func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 // Open opens an inode. A client that holds what the mode needs asks nobody.
 func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*inode.Handle, error) {
 	err := f.Permit.BeforeOpen(o, in)
-	if err == nil && !in.IsDir() {
+	if err == nil {
 		err = f.Permit.Open(o, in, flags)
 	}
 	if err == nil && !in.IsDir() && flags&syscall.O_TRUNC != 0 {

@@ -134,15 +134,15 @@ func (k *State[Dir]) TrustAttrs(until int64) { k.attrsUntil = until }
 func (k *State[Dir]) VoidAttrs() { k.attrsUntil = 0 }
 
 // AuthChanged records a change of mode, or with owner of the owner, that no reply tells the kernel.
-// It does not matter unless the kernel has the inode.
+// It does not matter unless the kernel has the inode. The kernel has the root without a lookup.
 func (k *State[Dir]) AuthChanged(owner bool) {
-	if k.lookups > 0 {
+	if k.lookups > 0 || k.known {
 		k.Auth.change(owner)
 	}
 }
 
 // Auth says whether the kernel may go by an old owner or mode. It counts changes.
-type Auth struct{ last, lastOfOwner, adopted uint32 }
+type Auth struct{ last, lastOfOwner, adopted, tried uint32 }
 
 func (a *Auth) change(owner bool) {
 	a.last++
@@ -162,6 +162,12 @@ func (a *Auth) Last() uint32 { return a.last }
 
 // Adopt records that the kernel knows of the changes up to one.
 func (a *Auth) Adopt(upTo uint32) { a.adopted = max(a.adopted, upTo) }
+
+// Tried records the end of an attempt to make the kernel adopt the changes up to one.
+func (a *Auth) Tried(upTo uint32) { a.tried = max(a.tried, upTo) }
+
+// Stuck reports whether such an attempt has failed, and no later one has succeeded.
+func (a *Auth) Stuck() bool { return a.tried > a.adopted }
 
 // AdoptAll records a reply that the kernel never ignores.
 func (a *Auth) AdoptAll() { a.adopted = a.last }

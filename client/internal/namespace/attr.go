@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,10 +37,11 @@ func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockC
 }
 
 // Modes returns the attributes of a directory of which only mode and owner are sure to be current. It
-// reports false if all are, if not even these are, or if it is time to ask for Fs again.
+// reports false if all are, if not even these are, if the kernel has yet to adopt them, or if it is time
+// to ask for Fs again.
 func (n *Namespace) Modes(dir *inode.Inode) (inode.Attr, bool) {
 	if !dir.IsDir() || n.Env.Wrong != 0 || dir.Seen&inode.StatMask != inode.StatMask || dir.Knows(inode.StatMask) ||
-		!dir.Knows(wire.MaskAuth) {
+		!dir.Knows(wire.MaskAuth) || dir.Kernel.Auth.Old() {
 		return inode.Attr{}, false
 	}
 	if d, now := dir.AsDir(), n.Env.Now(); !dir.HasParts() && !d.Shared && d.Regain.Due(now, d.Timeouts.JustChanged(now)) {
@@ -123,6 +125,9 @@ func (n *Namespace) ChangeXattr(o *op.Op, in *inode.Inode, r *wire.Request) erro
 	var charge quota.Charge
 	defer n.Quotas.End(&charge)
 	err := permission.QuotaXattr(o, r.Xname)
+	if err == nil && permission.GoesByMode(r.Xname) {
+		err = n.Permit.Confirm(o, in, perm.Write)
+	}
 	if err == nil && r.Op == wire.OpSetxattr && !strings.HasPrefix(r.Xname, Virtual) {
 		err = n.Quotas.Xattr(o, &charge, in, wire.KV{Key: r.Xname, Val: r.Xval})
 	}

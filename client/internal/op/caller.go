@@ -21,6 +21,7 @@ type Caller struct {
 	Ino wire.Ino // and its inode
 	Job string   // the caller's Slurm job or pod, if that is known
 
+	Kernel      AuthRefresher        // the kernel that has checked a Thread's permissions; may be nil
 	Idmapped    Idmapped             // nil: UID and GID are the caller's ids in this file system
 	Progress    *mountstate.Progress // lets a successor process finish the request; may be nil
 	Loan        *readahead.Loan      // if set, the result of a read is valid only until its Return
@@ -36,6 +37,11 @@ type Caller struct {
 type Idmapped interface {
 	// LookedUp reports whether the kernel has had ino under a name since the thread looked it up.
 	LookedUp(thread uint32, dir wire.Ino, name string, ino wire.Ino) bool
+	AuthRefresher
+}
+
+// AuthRefresher corrects the attributes by which a kernel checks permissions.
+type AuthRefresher interface {
 	// RefreshAuth makes the kernel adopt the cached owner and mode. With drain it then waits for the
 	// calls that hold the inode's lock.
 	RefreshAuth(ino wire.Ino, isDir, drain bool) error

@@ -25,11 +25,8 @@ import (
 // ErrDeclined says that the file must be opened and read in the usual way.
 var ErrDeclined = errors.New("client: not a plain read")
 
-const (
-	search perm.Access = 1
-	// maxLinks is how many symbolic links one request follows.
-	maxLinks = 8
-)
+// maxLinks is how many symbolic links one request follows.
+const maxLinks = 8
 
 // Request names a range of a file.
 type Request struct {
@@ -117,7 +114,7 @@ func (r *Reader) resolve(o *op.Op, q *Request, names []string) (*inode.Inode, er
 	for i, name := range names {
 		dir := in
 		f, err := r.Names.Permit.File(o, dir)
-		if err = cmp.Or(err, q.allows(f, syscall.S_IFDIR, search)); err == nil {
+		if err = cmp.Or(err, q.allows(f, syscall.S_IFDIR, perm.Exec)); err == nil {
 			in, err = r.Names.Find(o, dir, name)
 		}
 		dir.Unref()
@@ -217,7 +214,7 @@ func (r *Reader) readSnapshot(o *op.Op, q *Request, names []string) ([]byte, err
 	mark, ino := o.Mark(), q.Dir
 	for i, name := range names {
 		f, err := r.Snaps.Permissions(o, ino)
-		if err = cmp.Or(err, q.allows(f, syscall.S_IFDIR, search)); err != nil {
+		if err = cmp.Or(err, q.allows(f, syscall.S_IFDIR, perm.Exec)); err != nil {
 			return nil, err
 		}
 		e, err := r.Snaps.Lookup(o, ino, name)

@@ -9,12 +9,10 @@ package permission
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"os"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -260,10 +258,13 @@ func (c *Checker) Lookup(o *op.Op, in *inode.Inode) error {
 	if !o.Restricted() && (!o.Thread || !in.IsFile()) || in.Seen&wire.MaskAuth == 0 {
 		return nil
 	}
-	if err := c.Auth(o, in); !errors.Is(err, syscall.ESTALE) {
+	switch err := c.Auth(o, in); {
+	case errors.Is(err, syscall.ESTALE): // deleted since the lookup
+		return nil
+	case err != nil || in.IsDir() || !in.Kernel.Auth.OldOwner():
 		return err
 	}
-	return nil // deleted since the lookup
+	return c.Adopt(o, in)
 }
 
 // A mount that allows idmapped mounts cannot repeat the kernel's checks, because it does not know by
@@ -272,7 +273,7 @@ func (c *Checker) Lookup(o *op.Op, in *inode.Inode) error {
 
 // recheck sends a call back to the kernel, once that knows the inode's owner and mode.
 func (c *Checker) recheck(o *op.Op, in *inode.Inode) (err error) {
-	if in.Kernel.Auth.Old() && in.Kernel.Lookups() > 0 {
+	if in.Kernel.Auth.Old() && (in.Kernel.Lookups() > 0 || in.IsRoot()) {
 		err = c.refreshKernel(o, in, false)
 	}
 	return cmp.Or(err, error(syscall.ESTALE))
@@ -284,20 +285,4 @@ func (c *Checker) BeforeOpen(o *op.Op, in *inode.Inode) error {
 		return nil
 	}
 	return c.refreshKernel(o, in, true)
-}
-
-// refreshKernel waits for a second at most. After a failure the inode's changes stay refused.
-func (c *Checker) refreshKernel(o *op.Op, in *inode.Inode, drain bool) error {
-	upTo, isDir, kernel := in.Kernel.Auth.Last(), in.IsDir(), o.Idmapped
-	refreshed, done := context.WithTimeout(context.Background(), time.Second)
-	go func() {
-		defer done()
-		if err := kernel.RefreshAuth(in.Ino, isDir, drain); err != nil {
-			c.Inodes.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).
-				Msg("the kernel may have an old owner of a file: changing it fails with ESTALE")
-			return
-		}
-		in.Run("", func(*op.Op) { in.Kernel.Auth.Adopt(upTo) })
-	}()
-	return o.Wait(op.ForKernel.On(in.Ino), refreshed.Done())
 }

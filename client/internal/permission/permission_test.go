@@ -1,6 +1,7 @@
 package permission_test
 
 import (
+	"errors"
 	"syscall"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -126,8 +128,46 @@ func TestIdmappedCallerGoesBackToAKernelWithAnOldOwner(t *testing.T) {
 		in.KernelRef()
 		w.Cache(owned(7, owner, 0o644))
 		w.Caller.Idmapped = idmapped{w: w}
+		w.Caller.Kernel = w.Caller.Idmapped
 		w.Go(in, func(o *op.Op) error { return c.Link(o, in) }).Ends(syscall.ESTALE)
 		w.Noted("refresh 7")
 		w.Go(in, func(o *op.Op) error { return c.Link(o, in) }).Ends(nil)
 	})
+}
+
+// unreachable is a kernel whose mount has been detached.
+type unreachable struct{ op.Idmapped }
+
+func (unreachable) RefreshAuth(wire.Ino, bool, bool) error { return syscall.ENOENT }
+
+func TestTheClientChecksWhatAKernelWithAnOldModeHasAllowed(t *testing.T) {
+	calls := map[string]func(*permission.Checker, *op.Op, *inode.Inode) error{
+		"open": func(c *permission.Checker, o *op.Op, in *inode.Inode) error { return c.Open(o, in, syscall.O_RDONLY) },
+		"exec": func(c *permission.Checker, o *op.Op, in *inode.Inode) error { return c.Open(o, in, perm.ForExec) },
+		"truncate": func(c *permission.Checker, o *op.Op, in *inode.Inode) error {
+			return c.ConfirmSetattr(o, in, wire.SetSize)
+		},
+		"touch": func(c *permission.Checker, o *op.Op, in *inode.Inode) error {
+			return c.ConfirmSetattr(o, in, wire.SetMtimeNow)
+		},
+	}
+	for _, call := range calls {
+		for refusal, ids := range map[error]op.Idmapped{syscall.EACCES: nil, syscall.ESTALE: unreachable{}} {
+			run(t, 0, func(w *ct.World, c *permission.Checker) {
+				in := w.Cache(owned(7, owner, 0o777))
+				in.KernelRef()
+				w.Cache(owned(7, owner, 0o700))
+				w.Caller.Squash() // which makes its credentials exact
+				w.Caller.Idmapped = ids
+				use := func(o *op.Op) error { return errors.Join(c.Adopt(o, in), call(c, o, in)) }
+
+				w.Caller.Kernel = unreachable{}
+				w.Go(in, use).Ends(refusal)
+
+				w.Caller.Kernel = idmapped{w: w} // this kernel takes the mode, and so refuses the call itself
+				w.Go(in, use).Ends(nil)
+				w.Noted("refresh 7")
+			})
+		}
+	}
 }

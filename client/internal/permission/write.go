@@ -36,7 +36,10 @@ func (c *Checker) SetFlags(o *op.Op, in *inode.Inode, flags wire.InodeFlags) (ch
 
 // Open applies the flags to an open. The kernel's permission check has just refreshed them.
 func (c *Checker) Open(o *op.Op, in *inode.Inode, flags uint32) error {
-	if in.Flags.AllowsOpen(flags) {
+	if err := c.Confirm(o, in, perm.OpenAccess(flags)); err != nil {
+		return err
+	}
+	if in.IsDir() || in.Flags.AllowsOpen(flags) {
 		return nil
 	}
 	if err := c.Auth(o, in); err != nil || in.Flags.AllowsOpen(flags) {

@@ -21,12 +21,19 @@ type Access uint32
 
 // Rights.
 const (
+	Exec  Access = 1
 	Write Access = 2
 	Read  Access = 4
 )
 
+// ForExec is __FMODE_EXEC, which marks the open of execve(2).
+const ForExec = 0x20
+
 // OpenAccess returns the rights that open(2) needs for these flags.
 func OpenAccess(flags uint32) Access {
+	if flags&ForExec != 0 {
+		return Exec
+	}
 	want := [...]Access{Read, Write, Read | Write, Read | Write}[flags&unix.O_ACCMODE]
 	if flags&unix.O_TRUNC != 0 {
 		want |= Write
