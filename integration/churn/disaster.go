@@ -22,6 +22,7 @@ import (
 func (d *director) disaster() {
 	samples := d.makeSamples()
 	for _, c := range d.cluster.Clients {
+		c.Settle()
 		c.Unmount()
 		c.Must("rm -rf cache") // it would hide the damage from one mount
 	}

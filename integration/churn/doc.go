@@ -43,10 +43,11 @@
 //     than their quota in snapshots, and to delete what root has protected. They lock files, read
 //     whole homes in batches, and upload, download and delete files through an S3 gateway, which
 //     suffers no fault itself.
-//  2. Meanwhile five kinds of fault happen, a mount is taken over, and the cluster fills up, in
+//  2. Meanwhile six kinds of fault happen, a mount is taken over, and the cluster fills up, in
 //     random order. The test counts operations between these events, so a busy machine only makes
 //     it longer. One fault pairs a client with a server, and one is an absent writer on a fourth
-//     mount. With every hundredth seed, that one is away for five minutes.
+//     mount. With every hundredth seed, that one is away for five minutes. Another fault kills the
+//     process of that mount under the logged programs of `make faults`.
 //  3. The workers stop. All mounts and snapshots must equal the model, and fsck must be clean.
 //     No file may have objects in two pools.
 //  4. Two of the three disks are destroyed, and the lost PGs are given up. The test reads every

@@ -54,7 +54,7 @@ func (d *director) expect(harm site.Harm) {
 	}
 	d.alone(func() {
 		for _, c := range d.cluster.Clients {
-			site.AwaitSuccess(d.t, c.Node, "capstan sync mnt")
+			c.Settle()
 		}
 		d.harm = harm
 		if harm.Victim != nil {
@@ -81,7 +81,7 @@ func (d *director) endHarm() {
 }
 
 func (d *director) revive(victim *site.Client) {
-	if site.Shell(victim.Node, "stat --file-system mnt") != nil { // it was killed, and has no -o restart
+	if victim.IsDead() { // it was killed, and has no -o restart
 		victim.Unmount()
 		victim.Mount()
 	}
@@ -91,7 +91,7 @@ func (d *director) revive(victim *site.Client) {
 		d.logf("the first fsync of the directories on %s: %.200v", victim.Name, err)
 		victim.Must(syncDirectories)
 	}
-	d.must(victim.AcceptLosses())
+	victim.Settle()
 	d.must(d.judgeEvictions())
 	d.evictions.endExcuse(victim.PIDs(site.AnyProcess))
 }
@@ -101,7 +101,9 @@ func (d *director) awaitSpace() {
 	const probe = "dd if=/dev/zero of=mnt/probe bs=1M count=2 conv=fsync status=none && rm mnt/probe"
 	for _, c := range d.cluster.Clients {
 		site.AwaitSuccess(d.t, c.Node, probe)
+		c.Settle() // a full cluster costs buffered writes
 	}
+	d.squashed.Settle()
 }
 
 // takeOver replaces the process of a mount by one of the same release. Nobody may notice.

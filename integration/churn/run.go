@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/absence"
+	"github.com/capstan-fs/capstan/integration/internal/logged"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
@@ -47,6 +48,7 @@ func run(t *testing.T, seed uint64) []string {
 		d.checkWatcher()
 	}
 	d.crew.stop()
+	w.squashed.Settle()
 	w.squashed.Unmount()
 	w.squashed = nil
 
@@ -73,11 +75,11 @@ type director struct {
 	watcher *watcher // or nil
 }
 
-// drawFaults returns single faults, a pair and an absence, or else those that $FAULTS names. With
-// every other seed, one of the single faults is a sick server.
+// drawFaults returns single faults, a pair, an absence and a crash under logged programs, or else those
+// that $FAULTS names. With every other seed, one of the single faults is a sick server.
 func (d *director) drawFaults(seed uint64) []site.Fault {
 	if os.Getenv("FAULTS") != "" {
-		return absence.Chosen(d.t, site.NetworkSicknesses)
+		return absence.Chosen(d.t, site.NetworkSicknesses, logged.Crashes...)
 	}
 	kinds := slices.Clone(site.Faults)
 	shuffle(d.rng, kinds)
@@ -88,7 +90,7 @@ func (d *director) drawFaults(seed uint64) []site.Fault {
 	if seed%2 == 0 {
 		kinds[0] = pick(d.rng, site.SickFaults(site.NetworkSicknesses)...)
 	}
-	return append(kinds[:faultsPerRun], site.Pair, away)
+	return append(kinds[:faultsPerRun], site.Pair, away, pick(d.rng, logged.Crashes...))
 }
 
 func (d *director) logf(format string, args ...any) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -13,11 +14,22 @@ import (
 )
 
 // agent has the calls that the checkers make.
-type agent struct{ *site.Agent }
+type agent struct {
+	process atomic.Pointer[site.Agent] // a remount replaces it while the checkers run
+}
 
 func startAgent(t *testing.T, mountpoint string) *agent {
-	return &agent{site.StartAgent(t, mountpoint)}
+	a := new(agent)
+	a.start(t, mountpoint)
+	return a
 }
+
+func (a *agent) start(t *testing.T, mountpoint string) {
+	a.process.Store(site.StartAgent(t, mountpoint))
+}
+func (a *agent) Kill() { a.process.Load().Kill() }
+
+func (a *agent) Call(c sys.Call) (sys.Result, error) { return a.process.Load().Call(c) }
 
 func (a *agent) do(c sys.Call) error {
 	_, err := a.Call(c)
@@ -38,8 +50,10 @@ type file struct {
 }
 
 func (a *agent) open(path string, flags int) (file, error) {
-	r, err := a.Call(sys.Call{Verb: sys.Open, Path: path, N: flags})
-	return file{a, path, r.N}, err
+	opener := new(agent) // the descriptor would mean another file in a later process
+	opener.process.Store(a.process.Load())
+	r, err := opener.Call(sys.Call{Verb: sys.Open, Path: path, N: flags})
+	return file{opener, path, r.N}, err
 }
 
 // with opens a file for the duration of use.

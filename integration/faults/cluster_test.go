@@ -28,9 +28,18 @@ func newCluster(t *testing.T, mountFlags string, o site.Options) *cluster {
 	return c
 }
 
+// remountDead replaces each mount that has ended with its process, as its operator would.
+func (c *cluster) remountDead() {
+	for _, cl := range c.clients {
+		if !cl.Restarts() && cl.IsDead() {
+			cl.remount()
+		}
+	}
+}
+
 func (c *client) mount() {
 	c.Mount()
-	c.agent = startAgent(c.t, c.Mountpoint())
+	c.start(c.t, c.Mountpoint())
 }
 
 // remount leaves the client with empty caches.

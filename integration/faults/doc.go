@@ -20,11 +20,19 @@
 // sector that a file of one server uses, and then does what health asks for. Odd seeds use two ranks. A further cluster runs `CODED_CYCLES`
 // (3) faults while it encodes whatever rests. Another runs `COMPRESSED_CYCLES` (3) while it
 // compresses files of text, random bytes and holes. The seed chooses between copies and the profile
-// 2+1. The mounts have the option `restart`, as those of pods do. With every third seed their keys
-// squash root; `SQUASHED=1` or `SQUASHED=0` overrides that choice.
+// 2+1.
+//
+// The seed also chooses one kind of mount for all hosts, unless `MOUNT` names the kind:
+//
+//   - `plain`: the key is unrestricted. A crash of the process ends the mount, and the test mounts again.
+//   - `pod`: a volume, with the options of the CSI driver, which include `restart`.
+//   - `squashed`: the key squashes root, and the mount has `restart`.
+//
+// For example:
 //
 //	make faults                                  # each kind of fault once
 //	make faults CYCLES=200 JOBS=3                # shared among three clusters
+//	make faults MOUNT=pod CYCLES=100 RUN=seed
 //	make faults SEED=7 FAULTS=power LOGS=/tmp/logs
 //	make faults FAULTS=away-alone LASTS=17 RUN=seed   # for 17 s, and without the further clusters
 //
@@ -34,7 +42,8 @@
 // that journals roll soon.
 //
 // One more cluster is converted to encryption and rotates its secret, with power losses during
-// both. It then suffers `ENCRYPTED_CYCLES` of the other faults, three by default.
+// both. It then suffers `ENCRYPTED_CYCLES` of the other faults, three by default. Its two clients
+// always have unrestricted keys and `restart`.
 //
 // Applications on both clients check that synced files stay whole, that flock and fcntl locks
 // exclude, and that overwrites and renames are linearizable. They also take snapshots of writes
@@ -115,6 +124,31 @@
 //     directory stays as the replacement has left it.
 //   - `requeue-mover`: a program without a lock copies synced files and deletes the originals. A copy of
 //     each is left.
+//
+// # Logged programs
+//
+// In these kinds, which are in package logged, programs of several users on the third host log each call
+// and its result. On a volume, they have PID namespaces of their own.
+//
+//   - `logged-crash`: the mount process is killed while four programs write, rename, truncate, copy and delete.
+//     They sync by fsync of files and directories, by `capstan sync` or by `sync -f`. Before they do, their
+//     files may be read, another host may use their directories, and the mount may be taken over.
+//   - `logged-crash-rank`: the same, and the rank is killed too.
+//   - `logged-migrate`: the host is cut off while it reads files by read, O_DIRECT and a mapping, and
+//     `capstan migrate` moves them to another pool.
+//   - `logged-lock`: the host is cut off while jobs compress, move or copy and truncate synced files under
+//     flock. Another host takes the locks.
+//   - `logged-handoff`: the host is cut off while one process copies synced files, and another user, session
+//     or worker destroys the originals. Another host removes the target directories.
+//
+// Package `integration/internal/logged/model` then compares the logs with what another host reads:
+//
+//   - Whatever a sync has vouched for is there. An fsync may succeed once a call has reported the loss, but a
+//     sync of the mount may not.
+//   - Every other loss is in `capstan lost`, or in the events if the mount has no successor. If its
+//     rank has died with such a mount, the events need name only the files whose writes are lost.
+//   - Every read returns bytes that somebody wrote there.
+//   - A synced file is never destroyed without its copy.
 //
 // # Pauses
 //

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/internal/absence"
+	"github.com/capstan-fs/capstan/integration/internal/logged"
 	"github.com/capstan-fs/capstan/integration/internal/requeue"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/internal/testkit"
@@ -53,6 +54,7 @@ func (c cycle) run(n int, f site.Fault) {
 		hurry()
 		repair()
 	}
+	c.cluster.remountDead()
 	c.awaitProgress()
 	// The next fault usually meets a cluster that is still recovering.
 	if c.rng.IntN(8) == 0 || f.Name == "full-disk" {
@@ -72,7 +74,7 @@ func (c cycle) run(n int, f site.Fault) {
 func TestFaults(t *testing.T) {
 	onRequest(t, "faults")
 	only := os.Getenv("FAULTS")
-	kinds := absence.Chosen(t, site.Sicknesses, slices.Concat(requeue.Faults, site.Strains(t))...)
+	kinds := absence.Chosen(t, site.Sicknesses, slices.Concat(requeue.Faults, logged.Faults, site.Strains(t))...)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()
 		checkWhy(t, seeds.First(t), site.Chosen(t, site.Faults...))
@@ -87,7 +89,7 @@ func TestFaults(t *testing.T) {
 		seed, cycles := first+uint64(job), (cycles+job)/jobs
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			t.Logf("to repeat: make faults SEED=%d CYCLES=%d FAULTS='%s'", seed, cycles, only)
+			t.Logf("to repeat: make faults SEED=%d CYCLES=%d MOUNT=%s FAULTS='%s'", seed, cycles, site.ChosenMountKind(t, seed), only)
 			runCycles(t, seed, cycles, slices.Clone(kinds), replicated)
 		})
 	}
@@ -102,12 +104,12 @@ func TestFaults(t *testing.T) {
 	// It runs before the others. Its data pool encodes whatever rests.
 	t.Run("coded", func(t *testing.T) {
 		coded := site.Number(t, "CODED_CYCLES", 3)
-		t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d FAULTS='%s'", first, coded, only)
+		t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d MOUNT=%s FAULTS='%s'", first, coded, site.ChosenMountKind(t, first), only)
 		runCycles(t, first, coded, slices.Clone(kinds), encoded)
 	})
 	t.Run("compressed", func(t *testing.T) {
 		cycles := site.Number(t, "COMPRESSED_CYCLES", 3)
-		t.Logf("to repeat: make faults SEED=%d COMPRESSED_CYCLES=%d FAULTS='%s'", first, cycles, only)
+		t.Logf("to repeat: make faults SEED=%d COMPRESSED_CYCLES=%d MOUNT=%s FAULTS='%s'", first, cycles, site.ChosenMountKind(t, first), only)
 		runCycles(t, first, cycles, slices.Clone(kinds), []atRest{compressedCopies, compressedShards}[first/2%2])
 	})
 }
@@ -127,18 +129,11 @@ var (
 // expiryCycles is the shortest run that, with every fifth seed, spends five minutes on absence.Expiry.
 const expiryCycles = 30
 
-// squashes says whether a seed's clients have keys that squash root.
-func squashes(seed uint64) bool {
-	if chosen := os.Getenv("SQUASHED"); chosen != "" {
-		return chosen == "1"
-	}
-	return seed%3 == 0
-}
-
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
 	settings := "mds_balance_min_load = 1\n" + absence.Settings // two ranks then place directories and serve replicas
-	cl := newCluster(t, "-o restart", site.Options{Disks: true, Weak: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: settings,
-		Limit: time.Duration(20+2*cycles) * time.Minute, Squashed: squashes(seed)})
+	mounts := site.ChosenMountKind(t, seed)
+	cl := newCluster(t, mounts.Flags(), site.Options{Disks: true, Weak: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: settings,
+		Limit: time.Duration(20+2*cycles) * time.Minute, Mounts: mounts})
 	defer cl.ExplainFailure()
 	if pool != replicated {
 		cl.Admin.Must("capstan config set ec_after 1ms")

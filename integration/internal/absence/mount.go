@@ -23,7 +23,7 @@ func (m mount) do(c sys.Call) error {
 }
 
 func (m mount) Mkdir(name string) error { return m.do(sys.Call{Verb: sys.Mkdir, Path: name}) }
-func (m mount) Sync() error             { return site.Shell(m.host.Node, "capstan sync mnt") }
+func (m mount) Sync() error             { return m.host.Sync() }
 
 func (m mount) Rename(from, to string) error {
 	return m.do(sys.Call{Verb: sys.Rename, Path: from, To: to})

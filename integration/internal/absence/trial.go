@@ -1,7 +1,6 @@
 package absence
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -108,11 +107,9 @@ func (t *trial) awaitJobs() {
 // readLosses lets the writer store what it has. That may fail only with a loss, which judge weighs.
 func (t *trial) readLosses() {
 	err := t.within(t.writer.Sync)
-	var report struct{ Losses []witness.Loss }
-	t.must(json.Unmarshal([]byte(t.writer.host.Must("capstan lost --json mnt")), &report))
-	t.fate.Losses = report.Losses
-	t.note("%d losses", len(report.Losses))
-	if len(report.Losses) == 0 {
+	t.fate.Losses = t.writer.host.Losses()
+	t.note("%d losses", len(t.fate.Losses))
+	if len(t.fate.Losses) == 0 {
 		t.must(err)
 	}
 }
@@ -129,6 +126,9 @@ func (t *trial) cleanUp() {
 	t.writer.Kill()
 	t.visited.Kill()
 	t.other.Kill()
+	if len(t.fate.Losses) > 0 {
+		t.writer.host.Settle()
+	}
 	t.writer.host.Unmount()
 	t.other.host.Must(fmt.Sprintf("rmdir mnt/%s/*/.snap/* && rm -r mnt/%[1]s", t.dir))
 }

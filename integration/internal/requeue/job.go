@@ -36,7 +36,9 @@ func lockedJob(t *trial) {
 	})
 	first.answer()
 	first.try("steps first 9 12; save; end")
-	first.must("begin; echo again >again; sync again; rm again; sync .; end")
+	first.must("begin; echo again >again; sync again; rm again; end")
+	t.away.Settle() // until then, an fsync of the directory may report what the first run has lost
+	first.must("sync .")
 	t.settle()
 	if got := t.on(t.other, describeTree); got != want {
 		t.failf("the first run has changed the second's results to\n%s\nfrom\n%s", got, want)

@@ -98,5 +98,6 @@ func (t *trial) settle() {
 	for _, p := range t.programs {
 		p.end()
 	}
+	t.away.Settle()
 	t.away.Unmount()
 }

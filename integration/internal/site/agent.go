@@ -7,6 +7,8 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strconv"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -24,20 +26,36 @@ const agentArg = "agent"
 // Main is the TestMain of a package that starts agents or weak disks.
 func Main(m *testing.M) {
 	weakdisk.Main()
-	if len(os.Args) != 3 || os.Args[1] != agentArg {
+	if len(os.Args) != 4 || os.Args[1] != agentArg {
 		leash.Main(m)
-	} else if err := serveAgent(os.Args[2]); err != nil {
+	} else if err := serveAgent(os.Args[2], os.Args[3]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func serveAgent(mountpoint string) error {
+func serveAgent(mountpoint, user string) error {
 	conn, err := net.FileConn(os.Stdin)
 	if err := cmp.Or(err, os.Chdir(mountpoint)); err != nil {
 		return err
 	}
+	id, err := strconv.Atoi(user)
+	if err != nil {
+		return err
+	}
+	if id != 0 {
+		if err := cmp.Or(syscall.Setgroups(nil), syscall.Setgid(id), syscall.Setuid(id)); err != nil {
+			return fmt.Errorf("become user %d: %w", id, err)
+		}
+	}
 	return sys.Kernel{}.Serve(conn)
+}
+
+// Identity is what a mount can tell about an agent. The zero value is root in a new session.
+type Identity struct {
+	User          int // also its group
+	InTestSession bool
+	InContainer   bool // it has a PID namespace of its own
 }
 
 // Agent is an application on a mount. Its paths are relative to the mountpoint.
@@ -49,11 +67,20 @@ type Agent struct {
 // StartAgent starts one that ends with the test.
 func StartAgent(t *testing.T, mountpoint string) *Agent {
 	t.Helper()
+	return StartAgentAs(t, mountpoint, Identity{})
+}
+
+// StartAgentAs is StartAgent for any user and session.
+func StartAgentAs(t *testing.T, mountpoint string, who Identity) *Agent {
+	t.Helper()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	must(t, err)
 	ours, theirs := os.NewFile(uintptr(pair[0]), "agent"), os.NewFile(uintptr(pair[1]), "agent")
-	cmd := exec.Command("/proc/self/exe", agentArg, mountpoint)
-	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // for a fair share of the processors, as in Node.Run
+	cmd := exec.Command("/proc/self/exe", agentArg, mountpoint, strconv.Itoa(who.User))
+	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: !who.InTestSession} // for a fair share of the processors, as in Node.Run
+	if who.InContainer {
+		cmd.SysProcAttr.Cloneflags = unix.CLONE_NEWPID
+	}
 	cmd.Stdin, cmd.Stderr = theirs, os.Stderr
 	conn, err := net.FileConn(ours)
 	must(t, errors.Join(err, cmd.Start(), ours.Close(), theirs.Close()))

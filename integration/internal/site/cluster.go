@@ -12,7 +12,6 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/base/secret"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 const dirFlag = " --dir $PWD/var/lib/capstan"
@@ -23,7 +22,8 @@ type Cluster struct {
 	Admin   *harness.Node // runs commands, and suffers no fault
 	Servers []*Server
 	Clients []*Client
-	Ranks   int // at least
+	Ranks   int       // at least
+	Mounts  MountKind // of the guest, and of the keys of all clients
 
 	DroppedSectors int // by the power cuts of weak disks
 
@@ -31,8 +31,6 @@ type Cluster struct {
 	guest  *Client
 	join   string // the command that gives a host its key
 	secret string // of the servers; empty: they are not encrypted
-
-	squashed bool
 }
 
 // Options describe a cluster.
@@ -47,14 +45,14 @@ type Options struct {
 	Founding string // a command for the first server, before the others join
 	Limit    time.Duration
 
-	Encrypted bool // needs Disks
-	Squashed  bool // the keys of all clients squash root
+	Encrypted bool      // needs Disks
+	Mounts    MountKind // Plain unless set
 }
 
 // New starts a healthy cluster without clients, which ends with the test.
 func New(t *testing.T, o Options) *Cluster {
 	harness.Need(t, "nft")
-	c := &Cluster{t: t, LAN: harness.NewLAN(t), Ranks: 1}
+	c := &Cluster{t: t, LAN: harness.NewLAN(t), Ranks: 1, Mounts: cmp.Or(o.Mounts, Plain)}
 	leash.Hold(t, o.Limit, nil)
 	t.Cleanup(c.saveLogs)
 	if o.Encrypted {
@@ -71,10 +69,7 @@ func New(t *testing.T, o Options) *Cluster {
 		c.Admin.Must(fmt.Sprint("capstan fs set ranks ", o.Ranks, " && capstan fs set ranks auto"))
 		c.AwaitHealthy()
 	}
-	if o.Squashed {
-		c.squashed = true
-		c.onAdminsMount(fmt.Sprintf("chown %d:%[1]d mnt", wire.Nobody))
-	}
+	c.prepareRoot()
 	return c
 }
 
@@ -85,11 +80,11 @@ func (c *Cluster) onAdminsMount(command string) {
 // Pin pins a directory through a client, unless its key may not.
 func (c *Cluster) Pin(through *Client, dir string, rank int) {
 	c.t.Helper()
-	command := fmt.Sprintf("setfattr -n ceph.dir.pin -v %d mnt/%s", rank, dir)
-	if c.squashed {
-		c.onAdminsMount(command)
-	} else {
+	command := fmt.Sprintf("setfattr -n ceph.dir.pin -v %d mnt%s/%s", rank, c.Mounts.Root(), dir)
+	if c.Mounts == Plain {
 		through.Must(command)
+	} else {
+		c.onAdminsMount(command)
 	}
 }
 
@@ -158,7 +153,7 @@ const Guest = "guest"
 // The caller unmounts it.
 func (c *Cluster) MountGuest() *Client {
 	if c.guest == nil {
-		c.guest = c.joinClient(Guest, "capstan", "")
+		c.guest = c.joinClient(Guest, "capstan", c.Mounts.Flags())
 	}
 	c.guest.Mount()
 	return c.guest
@@ -167,24 +162,16 @@ func (c *Cluster) MountGuest() *Client {
 func (c *Cluster) joinClient(name, program, mountFlags string) *Client {
 	client := &Client{Host: Host{c.LAN.Add(name), c.t}, program: program, flags: mountFlags}
 	client.Must(c.join + " --client")
-	if c.squashed {
-		c.squash(client)
-	}
+	c.restrictKey(client, c.Mounts)
 	return client
 }
 
 // AddSquashed mounts with a key that squashes root, on a host that is not among Clients. The caller unmounts it.
 func (c *Cluster) AddSquashed(mountFlags string) *Client {
 	client := c.joinClient("squashed", "capstan", mountFlags)
-	c.squash(client)
+	c.restrictKey(client, Squashed)
 	client.Mount()
 	return client
-}
-
-// squash replaces a host's key.
-func (c *Cluster) squash(client *Client) {
-	c.Admin.Must(fmt.Sprintf("capstan auth create squashed-%s --root-squash --snapshots --out %s/squashed.conf", client.Name, client.Dir))
-	client.Must("mv squashed.conf $CAPSTAN_CONF")
 }
 
 // T returns the test that the cluster belongs to.

@@ -118,22 +118,38 @@ type Client struct {
 	flags   string
 }
 
+// mounted is a command that succeeds while the host has its mount, dead or alive.
+const mounted = `grep -q " $PWD/mnt " /proc/self/mounts`
+
+// Restarts reports whether a new process takes over when the mount's process is killed.
+func (c *Client) Restarts() bool { return strings.Contains(c.flags, "restart") }
+
+// IsDead reports whether the mount has lost its process for good.
+func (c *Client) IsDead() bool { return Shell(c.Node, "stat --file-system mnt") != nil }
+
 // Mountpoint is an absolute path, which is valid on every host.
 func (c *Client) Mountpoint() string { return filepath.Join(c.Dir, "mnt") }
 
 // Mount starts the mount process, and waits for the mount. With _netdev, that outlasts an election.
 func (c *Client) Mount() {
 	pid := c.Must(c.program + " mount --foreground $PWD/mnt -o _netdev " + c.flags + " &")
-	const mounted = `grep -q " $PWD/mnt " /proc/self/mounts`
 	AwaitSuccess(c.t, c.Node, mounted+" || ! kill -0 "+pid)
 	if err := Shell(c.Node, mounted); err != nil {
 		c.t.Fatalf("the mount process of %s has ended: %v", c.Name, err)
 	}
 }
 
-// Unmount waits until the mount is no longer busy, and until its processes have ended.
+// Unmount waits until the mount is no longer busy, and until its processes have ended. Losses that
+// were not accepted fail the test.
 func (c *Client) Unmount() {
-	AwaitSuccess(c.t, c.Node, "capstan umount $PWD/mnt")
+	c.t.Helper()
+	testkit.Await(c.t, "an unmount", func() error {
+		err := Shell(c.Node, "capstan umount $PWD/mnt")
+		if err != nil && Shell(c.Node, mounted) != nil {
+			c.t.Fatal(err)
+		}
+		return err
+	})
 	c.AwaitEnd(AnyProcess)
 }
 

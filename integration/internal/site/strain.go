@@ -62,7 +62,7 @@ func (c Injector) wrongClock() (string, func()) {
 	client := c.Cluster.Clients[0]
 	client.Must("mkdir mnt/wrong-clock && touch mnt/wrong-clock/new && capstan sync mnt")
 	client.Must(`test -z "$(find mnt/wrong-clock -newerct '10 minutes' -o ! -newerct '10 minutes ago')"`)
-	s.Must("capstan purge --direct /wrong-clock --unused 1h --apply")
+	s.Must("capstan purge --direct " + c.Cluster.Mounts.Root() + "/wrong-clock --unused 1h --apply")
 	client.Must("rm mnt/wrong-clock/new && rmdir mnt/wrong-clock")
 	AwaitSuccess(c.Cluster.t, c.Cluster.Admin, "capstan health | grep 'CLOCK_SKEW.*"+s.Name+"'")
 	c.Cluster.wantNoneMarkedDown(before, "beside a wrong clock")

@@ -2,12 +2,15 @@
 package sys
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"io"
 	"net/rpc"
 	"os"
+	"os/exec"
 	"runtime"
+	"runtime/debug"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,6 +37,8 @@ const (
 	Fcntl    Verb = "fcntl"
 	Flock    Verb = "flock"
 	Setxattr Verb = "setxattr"
+	Mmap     Verb = "mmap" // reads the first N bytes through a mapping
+	Exec     Verb = "exec" // runs Args as a child; the result has its exit status and output
 )
 
 // Call is one system call. N is its flags, command or length.
@@ -45,6 +50,7 @@ type Call struct {
 	Off           int64
 	Data          []byte
 	Lock          unix.Flock_t
+	Args          []string
 }
 
 // Result answers a Call. N is a descriptor or a length.
@@ -126,8 +132,32 @@ func (c Call) run(r *Result) (err error) {
 		err = unix.Flock(c.FD, c.N)
 	case Setxattr:
 		err = unix.Setxattr(c.Path, c.To, c.Data, c.N)
+	case Mmap:
+		r.Data, err = readMapped(c.FD, c.N)
+	case Exec:
+		r.Data, err = exec.Command(c.Args[0], c.Args[1:]...).CombinedOutput()
+		if exit, exited := errors.AsType[*exec.ExitError](err); exited {
+			r.N = exit.ExitCode()
+			return nil
+		}
 	}
 	return err
+}
+
+// readMapped returns EFAULT in place of a SIGBUS.
+func readMapped(fd, length int) (data []byte, err error) {
+	memory, err := unix.Mmap(fd, 0, length, unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return nil, err
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if recover() != nil {
+			err = unix.EFAULT
+		}
+		err = cmp.Or(err, unix.Munmap(memory))
+	}()
+	return bytes.Clone(memory), nil
 }
 
 // Serve makes the calls of an Agent until conn ends.
