@@ -9,6 +9,7 @@ import "github.com/capstan-fs/capstan/wire"
 type sizeDoubts struct {
 	short     bool   // the file has grown
 	unknown   bool   // after a takeover or a short READ, or beside a truncation
+	lost      bool   // it may count bytes that have died with the previous mount process
 	stuckAt   uint64 // the upper bound when it could not be lowered
 	adoptions uint32
 	// The thread that may still be applying the reply to its truncation, and since when.
@@ -88,6 +89,7 @@ func (k *State[Dir]) BeginShrink() Shrink { return Shrink{k.maxSize, k.size.adop
 func (k *State[Dir]) EndShrink(s Shrink) {
 	if k.size.adoptions == s.adoptions {
 		k.size.unknown = false
+		k.size.lost = false
 		k.size.stuckAt = s.from
 	}
 }
@@ -100,6 +102,9 @@ func (k *State[Dir]) Adopted(seen, size uint64) {
 	k.maxSize = max(k.maxSize, seen, size)
 	k.size = sizeDoubts{short: seen < size, adoptions: k.size.adoptions + 1}
 }
+
+// CountsLostBytes reports whether the kernel may expect data after end that a crash has lost.
+func (k *State[Dir]) CountsLostBytes(end uint64) bool { return k.size.lost && end < k.maxSize }
 
 // ReadEndedAt records a READ of a thread that got less than it asked for. The kernel takes that for the
 // end of the file, but may also ignore it (S3).

@@ -1,0 +1,71 @@
+package integration
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit"
+)
+
+// The kernel sends the READ while it still has the size that the unsynced data gave the file.
+func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
+	const size = 20000
+	s := newSurvivor(t, "-o", "restart")
+	for round := range 3 {
+		old := s.process(t)
+		path := fmt.Sprint(s.mnt, "/f", round)
+		writer := openWith(t, path, strings.Repeat("x", size))
+		f, err := os.Open(path)
+		must(t, err)
+		_, err = f.Stat()
+		must(t, errors.Join(err, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)))
+
+		must(t, syscall.Kill(old.PID, syscall.SIGSTOP))
+		data, thread, done := make([]byte, size), make(chan int), make(chan error)
+		go func() {
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			thread <- unix.Gettid()
+			n, err := f.ReadAt(data, 0)
+			data = data[:n]
+			done <- err
+		}()
+		awaitPread(t, <-thread)
+		must(t, syscall.Kill(old.PID, syscall.SIGKILL))
+		s.processAfter(t, old.Generation)
+
+		if err := <-done; err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.EIO) {
+			t.Fatal(err)
+		}
+		if zeros := bytes.Count(data, []byte{0}); zeros > 0 {
+			t.Errorf("%d of the %d bytes that were read are zero", zeros, len(data))
+		}
+		again, err := io.ReadAll(f)
+		if err != nil || bytes.IndexByte(again, 0) >= 0 {
+			t.Errorf("the next read has zeros among its %d bytes, or fails: %v", len(again), err)
+		}
+		expectErrno(t, "fsync of the lost data", writer.Sync(), syscall.EIO)
+		if err := f.Close(); !errors.Is(err, syscall.EIO) {
+			must(t, err)
+		}
+	}
+	sh(t, s.mnt, "getfattr -n ceph.mount.accept_all .")
+}
+
+// awaitPread waits until a thread of the test sleeps in that call.
+func awaitPread(t *testing.T, thread int) {
+	testkit.Await(t, "a read that waits", func() bool {
+		call, err := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/syscall", thread))
+		must(t, err)
+		return strings.HasPrefix(string(call), fmt.Sprint(unix.SYS_PREAD64, " "))
+	})
+}
