@@ -142,10 +142,10 @@ func (t *trial) start(f *folder, who site.Identity) *program {
 
 // wait waits for the goroutines in running.
 func (t *trial) wait() {
-	done := make(chan error, 1)
+	done := make(chan struct{})
 	go func() {
 		t.running.Wait()
-		done <- nil
+		close(done)
 	}()
 	select {
 	case <-done:

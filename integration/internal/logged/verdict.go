@@ -54,10 +54,11 @@ func (t *trial) syncAsRoot() {
 
 // readFolders returns the files of each folder, as the other host reads them.
 func (t *trial) readFolders() []map[string][]byte {
-	reader := t.startAgent(t.other, site.Identity{})
 	files := make([]map[string][]byte, len(t.folders))
 	errs := make([]error, len(t.folders))
 	for i, f := range t.folders {
+		// A squashed root could not read a private file, such as one that gzip has not finished.
+		reader := t.startAgent(t.other, site.Identity{User: f.calls[0].User})
 		files[i] = map[string][]byte{}
 		t.running.Go(func() { errs[i] = readTree(reader, f.path, files[i]) })
 	}

@@ -116,6 +116,7 @@ type Client struct {
 	Host
 	program string // that mounts
 	flags   string
+	kind    MountKind
 }
 
 // mounted is a command that succeeds while the host has its mount, dead or alive.

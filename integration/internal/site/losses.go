@@ -18,6 +18,13 @@ func (c *Client) AcceptLosses() error {
 	if err != nil && !strings.Contains(out, "No such attribute") {
 		return fmt.Errorf("%s: accept the losses: %w\n%s", c.Name, err, out)
 	}
+	if c.kind != Squashed {
+		return nil
+	}
+	// Through the xattr, a squashed root accepts only its own losses. Version 0.6.0 lacks the flag.
+	if err := Shell(c.Node, "capstan lost --accept mnt"); err != nil && !strings.Contains(err.Error(), "unknown flag") {
+		return err
+	}
 	return nil
 }
 

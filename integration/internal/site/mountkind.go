@@ -65,6 +65,7 @@ func (c *Cluster) prepareRoot() {
 
 // restrictKey replaces the key that a host got when it joined. The workloads take snapshots.
 func (c *Cluster) restrictKey(client *Client, kind MountKind) {
+	client.kind = kind
 	if kind == Plain {
 		return
 	}
