@@ -199,19 +199,16 @@ func (c *Client) SetAsync(on bool) {
 // ForceLazyIO makes all files lazy that are opened from now on, like CephFS's client_force_lazyio.
 func (c *Client) ForceLazyIO(on bool) { c.env.Exclusively(func(*op.Op) { c.files.ForceLazy = on }) }
 
-// Sync flushes everything this client has and waits until it is durable. What could not be
-// written is an error here and on the files.
-func (c *Client) Sync(ctx context.Context) error { return c.files.Sync(ctx) }
-
-// Close flushes, gives everything back and ends the session. ctx bounds how long it tries.
+// Close flushes, gives everything back and ends the session. ctx bounds how long it tries. Unless the client
+// is mounted, Close fails like Sync for a loss that no call has reported.
 func (c *Client) Close(ctx context.Context) error {
 	defer c.abandon()
-	err := c.Sync(ctx)
+	err := c.files.Flush(ctx)
 	o := c.env.BeginExclusive(nil)
 	defer o.End()
 	for _, in := range c.data.Files.Members() {
 		if in.Attr.Nlink > 0 {
-			c.data.Losses.Writes(in, in.Path(), uint64(in.Buffer.All().Bytes()), op.ErrClosed)
+			in.LoseWrites(uint64(in.Buffer.All().Bytes()), op.ErrClosed, in.Writers()...)
 		}
 	}
 	for _, in := range c.inodes.Active.Members() {
@@ -235,7 +232,10 @@ func (c *Client) Close(ctx context.Context) error {
 			err = s.AwaitClosed(ctx, o)
 		}
 	}
-	return err
+	if err != nil || c.env.State != nil { // the unmount has reported a mount's earlier losses
+		return err
+	}
+	return c.env.Losses.Vouch(owner(), true)
 }
 
 // abandon ends the client without a word to anybody.
@@ -288,7 +288,7 @@ func (c *Client) tick(last, period int64) (now int64) {
 	c.loans.Tick(o, now)
 	c.walk.Dormant.Tick(o, now)
 	c.samples.Tick(now)
-	c.env.SweepStops(o, now)
+	c.env.SweepLosses(o, now)
 	for _, s := range c.sessions.All() {
 		s.SendReleases()
 	}

@@ -63,23 +63,31 @@ func (c *Client) Release(f *File) {
 	}
 }
 
-// BeforeClose stores the lazy writes to f's file. CloseError then reports their failure.
+// BeforeClose stores the lazy writes to f's file. CloseError then reports their failure. If the close may
+// end a lost lock, the kernel also writes back what its holder has stored through mappings.
 func (c *Client) BeforeClose(k *Caller, f *File) error {
 	o := c.on(k, f)
 	defer o.End()
-	return c.files.BeforeClose(o, f.h)
+	if err := c.files.BeforeClose(o, f.h); err != nil || !f.h.Inode.Holders.AnyLost() {
+		return err
+	}
+	o.Unlock(0)
+	return c.kernel.BeforeLostLockEnds(o)
 }
 
-// CloseError is what close(2) reports: that something written through any handle of the file is
-// lost, which each open file says once, or that a session was lost with locks, and then all of
-// f fails until it is closed (4.13). It waits for nothing: close promises no more than write did.
-func (c *Client) CloseError(f *File) error {
-	o := c.on(&Caller{Op: "FLUSH", Ino: f.Ino()}, f)
+// CloseError is what close(2) reports: that something is lost which was written while f was open for
+// writing, or that a session was lost with locks, and then all of f fails until it is closed (4.13).
+// It waits for nothing: close promises no more than write did.
+func (c *Client) CloseError(f *File) error { return c.CloseErrorFor(&Caller{}, f) }
+
+// CloseErrorFor is CloseError for one of the processes that have a descriptor of f.
+func (c *Client) CloseErrorFor(k *Caller, f *File) error {
+	o := c.on(&Caller{UID: k.UID, PID: k.PID, Thread: k.Thread, Op: "FLUSH", Ino: f.Ino()}, f)
 	defer o.End()
 	if err := f.h.Inode.AwaitTruncate(o); err != nil {
 		return err
 	}
-	return f.h.TakeError()
+	return f.h.CloseError(o)
 }
 
 // Read reads n bytes at off for a read() that bypasses the kernel's pages. Without a Pager, it reads

@@ -49,11 +49,11 @@ func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 // FilesToClose returns the open files whose lost locks or lost data limit what a caller may change.
 // UnlockOwner ends that for a lock, and Release for either.
 func (c *Client) FilesToClose(k *Caller) []wire.Ino {
-	files := c.env.Holders.LostBy(op.AuthorOf(k))
-	if c.env.Stops.Any() {
-		files = append(files, c.env.Stops.OpenFiles(op.AuthorOf(k).WithSession())...)
+	if !c.env.Holders.AnyLost() && !c.env.Losses.AnyStop() {
+		return nil
 	}
-	return files
+	caller := op.AuthorOf(k).WithSession()
+	return append(c.env.Holders.LostBy(caller), c.env.Losses.OpenFiles(caller)...)
 }
 
 // Holds reports whether owner holds a range lock on f's inode.

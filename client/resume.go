@@ -19,14 +19,12 @@ import (
 
 func (c *Client) takeover() *takeover.Mount {
 	return &takeover.Mount{Env: c.env, Sessions: c.sessions, Inodes: c.inodes, Caps: c.caps, Files: c.files, Locks: c.locks,
-		Namespace: c.names, DropStale: func(in *inode.Inode) {
+		Namespace: c.names, Replies: c.changes.Replies, DropStale: func(in *inode.Inode) {
 			if kernelcache.HidesStores(in) || in.HasStalePages() || in.Mapping.Lost() {
 				c.mount().Drop(in, extent.Whole)
 			}
 		},
-		Lost: func(o *op.Op, r *wire.Request, cause error) {
-			c.changes.Replies.Lost(o, r, c.changes.Replies.PathOf(r), cause)
-		}}
+	}
 }
 
 // Persist makes the client keep state up to date. It is called before the client is mounted.
@@ -37,7 +35,7 @@ func (c *Client) Persist(state *mountstate.State) {
 		state.Root, *state.InSnapshots = top.Ino, mountstate.InSnapshots{Of: c.inodes.Root.Ino, Live: top.Live}
 	}
 	c.env.Holders.MirrorIn(state)
-	c.env.Stops.MirrorIn(state)
+	c.env.Losses.MirrorIn(state)
 	c.inodes.Root.Save()
 	c.sessions.Save()
 }

@@ -8,7 +8,7 @@ const overdueMs = 2000
 // status implements session.Status.
 type status struct{ c *Client }
 
-func (s status) LossesFrom(n uint64) ([]wire.Loss, uint64) { return s.c.data.Losses.From(n) }
+func (s status) LossesFrom(n uint64) ([]wire.Loss, uint64) { return s.c.env.Losses.From(n) }
 
 func (s status) WaitsFor() *wire.OSDWait {
 	objects, ok := s.c.store.Granter.(netObjects)

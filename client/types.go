@@ -68,6 +68,8 @@ type (
 	Removal    = namespace.Removal
 	Loss       = loss.Loss
 	LossReport = loss.Report
+	// StoppedProgram is an entry of LossReport.Stopped.
+	StoppedProgram = loss.Stopped
 )
 
 // Cluster is everything a client needs of the world outside.

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
@@ -85,32 +84,4 @@ func (c *Client) hasUser(o *op.Op, dir *inode.Inode, uid string) ([]byte, error)
 		return []byte("1"), nil
 	}
 	return []byte("0"), nil
-}
-
-// acceptLosses ends the stops of the caller's program, or with all those that the caller may end.
-func (c *Client) acceptLosses(o *op.Op, all bool) {
-	var ended int
-	switch {
-	case !all:
-		ended = c.env.Stops.Accept(o.Intent().By)
-	case permission.Administers(o):
-		ended = c.env.Stops.AcceptFor(author.AnyUser)
-	default:
-		ended = c.env.Stops.AcceptFor(o.UID)
-	}
-	if ended > 0 {
-		c.env.Log.Info().Uint32("uid", o.UID).Uint32("pid", o.PID).Bool("all", all).Msg("losses are accepted")
-	}
-}
-
-// lossesBelow encodes as many of the latest as fit an xattr.
-func (c *Client) lossesBelow(o *op.Op, dir *inode.Inode) ([]byte, error) {
-	report := c.data.Losses.Report().Below(dir.Path(), func(uid uint32) bool { return uid == o.UID || permission.Administers(o) })
-	for {
-		text, err := json.Marshal(report)
-		if err != nil || len(text) <= wire.MaxXattrValue {
-			return text, err
-		}
-		report = report.Latest(len(report.Losses) * 3 / 4)
-	}
 }

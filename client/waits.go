@@ -80,6 +80,8 @@ type Metrics struct {
 	SampleMemory int64
 
 	LocalLocks uint64 // locks and unlocks that needed no rank
+
+	PendingLosses int // that make a sync fail
 }
 
 // Stats of a mount, for people and tests.
@@ -159,6 +161,7 @@ func (c *Client) Metrics() Metrics {
 	m.Dirty = c.dirtyFiles(o)
 	disk := c.files.Disk.Stats()
 	m.DiskHit, m.DiskMissed, m.DiskStored, m.DiskErrors, m.Woken = disk.Hit, disk.Missed, disk.Stored, disk.Errors, c.walk.Dormant.Woken.Load()
+	m.PendingLosses = c.env.Losses.Pending()
 	m.LocalLocks = c.locks.Local.Load()
 	samples := c.samples.Stats()
 	m.SampleHit, m.SampleMemory = samples.Hit, samples.Memory
@@ -183,15 +186,9 @@ func (c *Client) dirtyFiles(o *op.Op) (n int) {
 func (c *Client) Stats() Stats {
 	defer c.env.Begin(nil).End()
 	used, peak := c.data.Budget.Used()
-	lost, _ := c.data.Losses.Count()
+	lost, _ := c.env.Losses.Failures()
 	return Stats{used.Bytes, used.Flying, c.data.Files.Len(), c.data.Budget.Seq(), c.data.Through.Load(),
 		c.data.Flights.Load(), lost, used.Memory, peak, c.kernel.BaseBytes()}
-}
-
-// Losses returns what this client has lost since it started.
-func (c *Client) Losses() LossReport {
-	defer c.env.Begin(nil).End()
-	return c.data.Losses.Report()
 }
 
 // DirtyLimit is the memory that writes may take: dirty_max, or its stand-in if nothing is buffered.

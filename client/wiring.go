@@ -15,7 +15,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/filelock"
 	"github.com/capstan-fs/capstan/client/internal/inline"
 	"github.com/capstan-fs/capstan/client/internal/inode"
-	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -62,6 +61,7 @@ type kernelCache interface {
 	BeforeFsync(o *op.Op, in *inode.Inode) error
 	AfterLock(o *op.Op, in *inode.Inode) error
 	BeforeUnlock(o *op.Op) error
+	BeforeLostLockEnds(o *op.Op) error
 }
 
 // newClient connects the components. Each gets those below it, and the few calls that it makes upwards.
@@ -74,14 +74,14 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	inodes := inode.NewTable(env, sessions)
 	inodes.Tickets, inodes.Snapshots, inodes.WantedDelay = c.tickets, snapio.New(c.tickets), int64(cfg.WantedDelay)
 	store, ahead := &objio.Store{Barrier: sessions.Barrier}, &readahead.Cache{Now: cfg.Now, Spare: cfg.ReadAheadMax}
-	losses, meters := &loss.Log{Env: env}, &usage.Meters{Inodes: inodes}
+	meters := &usage.Meters{Inodes: inodes}
 	c.pacer = newPacer(c)
 	requests := &request.Sender{Env: env, Sessions: sessions, Inodes: inodes, Pacer: c.pacer}
 	caps := &capability.Manager{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Store: store,
-		Losses: losses, Usage: meters, DirtyExpire: int64(cfg.DirtyExpire)}
+		Usage: meters, DirtyExpire: int64(cfg.DirtyExpire)}
 	inlines := &inline.Cache{Inodes: inodes, Caps: caps}
 	data := &writeback.Writer{Env: env, Sessions: sessions, Store: store, Caps: caps, Inline: inlines, Ahead: ahead,
-		Losses: losses, Files: inodes.NewSet(), Budget: buffer.Budget{Max: cfg.DirtyMax, Ceiling: cfg.DirtyCeiling}}
+		Files: inodes.NewSet(), Budget: buffer.Budget{Max: cfg.DirtyMax, Ceiling: cfg.DirtyCeiling}}
 	quotas := &quota.Quotas{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps, Data: data}
 	replies := &reply.Applier{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps, Created: data.Created}
 	changes := &delegation.Manager{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps,

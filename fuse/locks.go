@@ -28,7 +28,7 @@ func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	closer := fs.callerOf(&in.InHeader)
 	err := fs.c.BeforeClose(&closer, h.f)
 	fs.unlocker.unlockClosed(h, in.LockOwner)
-	err = cmp.Or(fs.c.CloseError(h.f), err)
+	err = cmp.Or(fs.c.CloseErrorFor(&closer, h.f), err)
 	if errors.Is(err, client.ErrLost) {
 		h.reportedLoss.Store(true)
 		fs.fhs.lockers.add(h)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/fuse/internal/thread"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 )
 
 // The kernel passes syncfs(2) on only if it offers HAS_SYNCFS (F13). But `sync -f` opens its argument
@@ -21,10 +22,33 @@ const (
 	capSyncfs = 1 << 44 // FUSE_HAS_SYNCFS, offered only to root
 )
 
-// syncAll flushes for a caller, unless that is killed.
-func (fs *fileSystem) syncAll(h *fuse.InHeader) fuse.Status {
+// flushFor flushes for a caller, unless that is killed.
+func (fs *fileSystem) flushFor(h *fuse.InHeader) fuse.Status {
 	caller := h.Pid
 	return fs.flush(func() bool { return fs.killed(caller) })
+}
+
+// syncAll is flushFor that also fails if the caller has lost changes. With tell, those count as reported.
+func (fs *fileSystem) syncAll(h *fuse.InHeader, tell bool) fuse.Status {
+	flushed := fs.flushFor(h)
+	k := fs.callerWith(h, true)
+	if err := fs.c.Vouch(&k, tell); err != nil {
+		fs.log.Warn().Err(err).Uint32("uid", k.UID).Uint32("pid", k.PID).Msg("a sync fails: see `capstan lost`")
+		return fuse.EIO
+	}
+	return flushed
+}
+
+func (fs *fileSystem) syncByXattr(h *fuse.InHeader, name string) fuse.Status {
+	if name == userxattr.Flush {
+		return fs.flushFor(h)
+	}
+	return fs.syncAll(h, true)
+}
+
+// syncfs serves SYNCFS. The kernel also sends it for sync(2) and at an unmount, and then drops the result.
+func (fs *fileSystem) syncfs(h *fuse.InHeader) fuse.Status {
+	return fs.syncAll(h, thread.SyncsFileSystem(h.Pid))
 }
 
 // flush makes all changes durable. It gives up if write-back stands still, or nobody waits any more.
@@ -43,7 +67,7 @@ func (fs *fileSystem) flush(abandoned func() bool) fuse.Status {
 		}
 		cancel()
 	}()
-	if err := fs.c.Sync(ctx); err != nil {
+	if err := fs.c.Flush(ctx); err != nil {
 		fs.log.Error().Err(err).Msg("a sync or an unmount goes on although some changes are not durable")
 		return fuse.EIO
 	}
@@ -61,7 +85,7 @@ func (u unmounting) Ended() bool                 { return u.fs.dev.ended() }
 // statfs first, and goes on whatever the result.
 func (fs *fileSystem) beforeStatfs(h *fuse.InHeader) {
 	if fs.hold.Broken() && thread.Runs(h.Pid, "umount") {
-		fs.syncAll(h)
+		fs.flushFor(h)
 	}
 	if fs.dev.inotify != nil && thread.Runs(h.Pid, "umount") && fs.callerOf(h).UID == 0 {
 		fs.dev.inotify.beforeUnmount()
@@ -78,7 +102,9 @@ func (fs *fileSystem) beforeOpen(in *fuse.OpenIn) fuse.Status {
 	if !thread.MayHaveArgument(in.Pid, isFileSystemFlag) {
 		return fuse.OK // it calls fsync
 	}
-	return fs.syncAll(&in.InHeader)
+	// If it cannot open a file for reading, it tries again for writing. That attempt must fail too.
+	isLastAttempt := in.Opcode != opOpen || in.Flags&unix.O_ACCMODE != unix.O_RDONLY
+	return fs.syncAll(&in.InHeader, isLastAttempt)
 }
 
 // isFileSystemFlag matches -f and --file-system, which may be abbreviated.
@@ -86,14 +112,14 @@ func isFileSystemFlag(arg string) bool { return arg == "-f" || strings.HasPrefix
 
 // syncer is a file system that serves SYNCFS, which go-fuse does not know.
 type syncer interface {
-	syncAll(*fuse.InHeader) fuse.Status
+	syncfs(*fuse.InHeader) fuse.Status
 }
 
 func (d *device) answerSyncfs(j *job, fs syncer) {
 	var h fuse.InHeader
 	st := fuse.EINVAL
 	if _, err := binary.Decode(j.slot.Request(), binary.NativeEndian, &h); err == nil {
-		st = fs.syncAll(&h)
+		st = fs.syncfs(&h)
 	}
 	j.answered(0, unix.Errno(st))
 	d.answer(j, opSyncfs, [][]byte{j.head[:outHeader]}, outHeader)

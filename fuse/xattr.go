@@ -25,8 +25,8 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name st
 	if fs.own.walkOf(h) != nil {
 		return fs.own.getACL(h.NodeId, name, dest)
 	}
-	if name == userxattr.Sync {
-		if st := fs.syncAll(h); !st.Ok() {
+	if name == userxattr.Sync || name == userxattr.Flush {
+		if st := fs.syncByXattr(h, name); !st.Ok() {
 			return 0, st
 		}
 		return fit([]byte("1"), dest)

@@ -93,3 +93,30 @@ func TestAbsentClientIsListedAndCanBeFenced(t *testing.T) {
 	saysEventually(t, c, []string{a + "/f"}, "lost", a)
 	expectEmpty()
 }
+
+// On a volume the mount cannot tell users apart, and all these programs share one session.
+func TestLostLockStopsExactlyTheProcessesThatHaveIt(t *testing.T) {
+	harness.Need(t, "flock")
+	harness.Need(t, "setpriv")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart,allow_other,idmap")}
+	must(t, os.Chmod(s.mnt, 0o777))
+	// The shell that has opened and locked the file ends. The daemon has another parent, session and user.
+	daemon := startInterpreter(t, s.mnt, "bash", "-c",
+		"exec 9>lock; flock 9; exec setsid --fork setpriv --reuid 2001 --regid 2001 --clear-groups bash")
+	daemon("echo synced >guarded && sync guarded", "ok")
+	reader, bystander := startInterpreter(t, s.mnt, "bash"), startInterpreter(t, s.mnt, "bash")
+	reader("exec 7<lock", "ok")
+
+	c.Must("blocklist", "add", s.process(t).Client)
+	saysEventually(t, c, []string{"(bash) and its descendants can change nothing until they close " + s.mnt + "/lock"}, "lost", s.mnt)
+	for range 2 {
+		daemon("echo more >>guarded", ioError)
+		// This process begins after the loss, and is nobody's descendant when it writes.
+		daemon(`setsid --fork bash -c 'until [ -z "$(grep -l PPid:.$0 /proc/$$/status)" ]; do :; done; echo late >>guarded' $$ 2>&1 | cat`, ioError)
+		reader("echo data >other && rm other", "ok")
+		bystander("flock lock touch other && rm other", "ok")
+		s.takeOver(t)
+	}
+	daemon("exec 9>&- && echo again >guarded", "ok")
+}

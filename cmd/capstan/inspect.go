@@ -237,7 +237,8 @@ func syncCmd() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{Use: "sync PATH", Short: "Make all writes through a mount durable", Args: cobra.ExactArgs(1),
 		Long: `Returns once all earlier changes through the mount of PATH are durable. sync(1) is not
-enough, because the kernel does not pass it to FUSE file systems.`,
+enough, because the kernel does not pass it to FUSE file systems. It fails if the mount has
+lost changes of yours, until you accept that with "capstan lost --accept".`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := localmount.Sync(cmd.Context(), args[0])
 			if err != nil || !asJSON {

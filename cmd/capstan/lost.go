@@ -1,12 +1,10 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strconv"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,17 +16,20 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
-	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func lostCmd() *cobra.Command {
-	var asJSON bool
+	var asJSON, accept bool
 	cmd := &cobra.Command{Use: "lost MOUNTPOINT", Short: "List the changes that a mount has lost", Args: cobra.ExactArgs(1),
 		Long: `Lists the writes, locks and changes of names that a mount on this host had accepted and could
 not keep, as after an eviction. Paths are those that the mount last knew. Other users than
-the one who runs the mount see only their own losses.`,
+the one who runs the mount see only their own losses.
+
+It also names the programs that get EIO because of a loss, and what ends that. --accept ends
+the errors for your lost changes, and root's for everybody's. Check the listed files first.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := localmount.Containing(args[0])
 			if err != nil {
@@ -39,19 +40,43 @@ the one who runs the mount see only their own losses.`,
 				return fmt.Errorf("%s: %w", m.Point, err)
 			}
 			if asJSON {
-				return printJSON(cmd, report)
+				err = printJSON(cmd, report)
+			} else {
+				err = printLosses(cmd, top, report, accept)
 			}
-			return printLosses(cmd, top, report)
+			if err != nil || !accept {
+				return err
+			}
+			if err := acceptLosses(cmd.Context(), m, top); err != nil {
+				return fmt.Errorf("%s: accept the losses: %w", m.Point, err)
+			}
+			if len(report.Losses)+len(report.Stopped) > 0 {
+				cmd.PrintErrln("The losses are accepted. A program that has lost a lock must still close that file.")
+			}
+			return nil
 		}}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the cause of each loss")
+	cmd.Flags().BoolVar(&accept, "accept", false, "list the losses, and then let syncs, deletions and overwrites succeed again")
 	return cmd
+}
+
+// acceptLosses prefers the control socket, since a key may squash root. A mount of version 0.6.0 has only the xattr.
+func acceptLosses(ctx context.Context, m *localmount.Info, dir string) error {
+	if m.HasControlSocket() {
+		var count int
+		if localmount.Ask(ctx, localmount.ControlSocket(m.Dev), "accept", &count) == nil {
+			return nil
+		}
+	}
+	_, err := localmount.ReadJSON[int](dir, userxattr.AcceptAll)
+	return err
 }
 
 // readLosses also returns the directory at which the paths begin. That is the one given, if the caller may not
 // read the mountpoint.
 func readLosses(ctx context.Context, m *localmount.Info, given string) (report client.LossReport, top string, err error) {
 	if m.HasControlSocket() {
-		err = localmount.Ask(ctx, localmount.ControlSocket(m.Dev), "lost", &report)
+		report, err = askLosses(ctx, m)
 		return report, m.Point, err
 	}
 	for _, top = range []string{m.Point, given} {
@@ -62,35 +87,17 @@ func readLosses(ctx context.Context, m *localmount.Info, given string) (report c
 	return report, top, err
 }
 
-func printLosses(cmd *cobra.Command, mountpoint string, report client.LossReport) error {
-	if report.Omitted > 0 {
-		cmd.PrintErrf("%d earlier losses are only in the mount's log\n", report.Omitted)
+// askLosses leaves the mount some time, since that may have to examine all processes.
+func askLosses(ctx context.Context, m *localmount.Info) (report client.LossReport, _ error) {
+	const patience = 10 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	text, err := admin.Call(ctx, localmount.ControlSocket(m.Dev), "lost", nil)
+	if err != nil {
+		return report, err
 	}
-	if report.Others > 0 {
-		cmd.PrintErrf("%d losses concern the files of other users, and only root sees them\n", report.Others)
-	}
-	if len(report.Losses) == 0 {
-		text := "nothing was lost"
-		if report.Omitted+report.Others > 0 {
-			text = "no loss of yours is listed"
-		}
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
-		return err
-	}
-	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 8, 2, ' ', 0)
-	_, err := fmt.Fprintln(w, "TIME\tLOST\tBYTES\tPATH")
-	for _, l := range report.Losses {
-		size, path := "-", l.Path
-		if l.Bytes > 0 {
-			size = strconv.FormatUint(l.Bytes, 10)
-		}
-		if filepath.IsAbs(path) {
-			path = filepath.Join(mountpoint, path)
-		}
-		_, rowErr := printable.Fprintf(w, "%s\t%s\t%s\t%s\n", l.Time.Local().Format(time.DateTime), l.What, size, path)
-		err = errors.Join(err, rowErr)
-	}
-	return errors.Join(err, w.Flush())
+	err = json.Unmarshal(text, &report)
+	return report, err
 }
 
 func reportDeadMountCmd() *cobra.Command {

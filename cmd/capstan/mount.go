@@ -169,20 +169,3 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 	}
 	return err
 }
-
-func umountCmd() *cobra.Command {
-	var lazy, force bool
-	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Unmount the file system", Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case force:
-				return localmount.Unmount(args[0], localmount.Force)
-			case lazy:
-				return localmount.Unmount(args[0], localmount.Lazy)
-			}
-			return localmount.FlushAndUnmount(cmd.Context(), args[0], func(err error) { cmd.PrintErrln("warning:", err) })
-		}}
-	cmd.Flags().BoolVar(&lazy, "lazy", false, "detach now and finish at the last close")
-	cmd.Flags().BoolVar(&force, "force", false, "abort a hung mount, losing unwritten data")
-	return cmd
-}

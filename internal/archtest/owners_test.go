@@ -25,7 +25,7 @@ const clientInternal = module + "client/internal/"
 // clientValues hold no component's state: whoever has one may fill it in.
 var clientValues = strings.Fields(`
 	author.Author author.Run buffer.Need buffer.Verdict dentry.Fact dentry.Page extent.Extent extent.Range fileio.WriteFlags
-	inode.Attr inode.Entry objio.Request op.Caller reply.Inodes`)
+	inode.Attr inode.Entry loss.Entry objio.Request op.Caller reply.Inodes`)
 
 // clientComponentTypes have settings and references to each other, which package client sets.
 var clientComponentTypes = strings.Fields(`
@@ -51,9 +51,10 @@ var clientOwners = map[string]string{
 	"inode.Handle.CheckedCaps": "permission",
 	"inode.Handle.Listed":      "namespace",
 
-	"dentry.Part.Gone":       "request",
-	"dentry.Part.Rank":       "request",
-	"readahead.Chunk.Pooled": "fileio",
+	"dentry.Part.Gone":         "request",
+	"dentry.Part.Rank":         "request",
+	"readahead.Chunk.Pooled":   "fileio",
+	"request.Call.Unconfirmed": "reply",
 
 	// A mount connects its kernel after the client has been built.
 	"quota.Quotas.Kernel":      "kernelcache",

@@ -40,11 +40,15 @@ func (o outage) mustOpen(u *user, name string) *file {
 }
 
 // cutOff cuts the client off while another of its programs has buffered data for the file "contested".
-func (o outage) cutOff() {
+func (o outage) cutOff() { o.cutOffFirst()() }
+
+// cutOffFirst is cutOff whose write is left to the result. That write will be lost, and the return withholds
+// the removals that follow it.
+func (o outage) cutOffFirst() (contest func()) {
 	f := o.mustOpen(o.away.as(99), "contested")
 	o.must(f.fsync())
 	o.away.setCut(true)
-	o.must(errors.Join(f.write(large("mine"), 0), f.close()))
+	return func() { o.must(errors.Join(f.write(large("mine"), 0), f.close())) }
 }
 
 // evict returns when the peer has changed that file.
@@ -206,11 +210,12 @@ func TestDataUnderALockSurvivesALockOfAnotherRange(t *testing.T) {
 func TestAsynchronousChangesAreReplayedUnlessTheirFilesWereUsed(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		o.delegate("d")
-		o.cutOff()
+		contest := o.cutOffFirst()
 		o.must(errors.Join(o.away.writeFile("d/new", large("new")), o.away.mkdir("d/sub"), o.away.writeFile("d/sub/f", []byte("f")),
 			o.away.writeFile("d/tmp", []byte("new a")), o.away.rename("d/tmp", "d/a"), o.away.remove("d/b"),
 			o.away.as(2).remove("d/c"), o.away.as(3).writeFile("d/tmp", []byte("new d")), o.away.as(3).rename("d/tmp", "d/d"),
 			o.away.writeFile("d/taken", []byte("ours"))))
+		contest()
 		o.evict()
 		o.must(errors.Join(o.peer.writeFile("d/c", []byte("peer")), o.peer.writeFile("d/d", []byte("peer")),
 			o.peer.writeFile("d/taken", []byte("peer"))))

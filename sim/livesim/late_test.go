@@ -60,9 +60,10 @@ func claimsFollow(o outage, late bool, then func(outage)) {
 	}
 	o.must(errors.Join(files["locked"].flock(wire.LockWrite, false), files["taken"].flock(wire.LockWrite, false),
 		files["shared"].flock(wire.LockRead, false), o.away.sync()))
-	o.cutOff()
-	o.must(errors.Join(files["kept"].write(large("kept"), 0), files["changed"].write(large("late"), 0),
-		o.away.writeFile("d/tmp", []byte("new a")), o.away.rename("d/tmp", "d/a"), o.away.remove("d/b"), o.away.remove("d/c")))
+	contest := o.cutOffFirst()
+	o.must(errors.Join(o.away.writeFile("d/tmp", []byte("new a")), o.away.rename("d/tmp", "d/a"), o.away.remove("d/b"),
+		o.away.remove("d/c"), files["changed"].write(large("late"), 0), files["kept"].write(large("kept"), 0)))
+	contest()
 	if late {
 		o.failOver()
 	}

@@ -32,7 +32,8 @@ type absentee struct {
 	locked   bool
 	back     atomic.Bool
 
-	atCut int // calls before the outage
+	atCut   int // calls before the outage
+	contest func()
 }
 
 // After a return, the tree is what some prefix of the absent program's calls, and all of the peer's, give.
@@ -50,8 +51,9 @@ func TestReturnLeavesAPrefixOfDrawnCalls(t *testing.T) {
 		cut := make(chan struct{})
 		program.Go(func() { a.run(cut, takesLock, takesLock || patches) })
 		<-cut
-		time.Sleep(5 * time.Second)
 		synctest.Wait() // the program has ended, or waits
+		a.contest()
+		time.Sleep(5 * time.Second)
 		name := a.contestedName()
 		a.evict()
 		if takesLock {
@@ -106,7 +108,7 @@ func (a *absentee) run(cut chan<- struct{}, losesLock, syncs bool) {
 			if syncs {
 				a.must(a.away.sync())
 			}
-			a.cutOff()
+			a.contest = a.cutOffFirst()
 			a.atCut = len(a.calls)
 			close(cut)
 		}

@@ -64,11 +64,12 @@ func TestReturnReplaysAPrefix(t *testing.T) {
 			o.must(s.open[name].write(synced[name], 0))
 		}
 		o.must(o.away.sync())
-		o.cutOff()
+		contest := o.cutOffFirst()
 		for range 24 {
 			o.must(s.step())
 		}
 		o.must(o.away.as(2).writeFile("d/bystander", []byte("kept")))
+		contest()
 		o.evict()
 		theirs, content := pick(s.rng, scriptNames), bytes.Repeat(large("peer"), 2)
 		o.must(errors.Join(o.peer.writeFile(theirs, content), o.peer.sync()))
@@ -138,9 +139,10 @@ func TestDeletionThatWaitsBehindALostCopyFails(t *testing.T) {
 func TestWriteAfterAReplacingRenameIsRestored(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		o.delegate("d")
-		o.cutOff()
+		contest := o.cutOffFirst()
 		f := o.mustOpen(o.away, "d/tmp")
 		o.must(errors.Join(o.away.rename("d/tmp", "d/a"), f.write([]byte("new"), 0)))
+		contest()
 		o.evict()
 		o.comeBack()
 		o.peer.expect("d/a", []byte("new"))
@@ -174,6 +176,8 @@ func TestProgramThatHasLostALockChangesNothingUntilItCloses(t *testing.T) {
 		o.comeBack("locks /lock", "data /guarded")
 		o.peer.expect("guarded", []byte{})
 		o.expectLost("a call that has waited", <-waited)
+
+		o.expectLost("the first sync", o.away.sync())
 
 		// Another program earns the caps with which these calls need no rank.
 		outage{o.cluster, o.away.as(2), o.peer}.delegate("d")

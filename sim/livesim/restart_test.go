@@ -158,7 +158,7 @@ func TestChangesOfNamesSurviveACrashAtAnyMoment(t *testing.T) {
 				c.Errorf("the successor reports %+v", loss)
 			}
 		}
-		c.must(p.remove("original"))
+		c.must(p.as(2).remove("original")) // lost data may have stopped the publisher
 	})
 }
 
@@ -211,6 +211,30 @@ func TestChangesThatACrashAndASecondFaultCostAreReported(t *testing.T) {
 				}
 				c.must(p.as(2).remove("original"))
 			})
+		})
+	}
+}
+
+// The rank has answered the rename, and dies with the process before that is durable.
+func TestAnsweredChangeThatACrashCostsIsReported(t *testing.T) {
+	for _, failsOver := range []bool{false, true} {
+		simulate(t, func(c *cluster) {
+			r := c.mountRestartable()
+			r.SetAsync(false)
+			c.must(errors.Join(r.mkdir("d"), r.writeFile("d/state", []byte("old")), r.writeFile("d/tmp", []byte("new")), r.sync()))
+			c.must(r.rename("d/tmp", "d/state"))
+			r.crash()
+			if failsOver {
+				c.restartTogether(c.activeMDS())
+			}
+			r.resume()()
+
+			dir, err := r.open("d", syscall.O_RDONLY)
+			c.must(err)
+			syncErr, fsyncErr := r.sync(), dir.fsync()
+			if errors.Is(fsyncErr, client.ErrLost) != failsOver || errors.Is(syncErr, client.ErrUnaccepted) != failsOver {
+				c.Errorf("with a failover: %v; fsync returns %v, and sync %v", failsOver, fsyncErr, syncErr)
+			}
 		})
 	}
 }

@@ -46,7 +46,7 @@ func TestAsynchronousTruncationMeetsFaults(t *testing.T) {
 				o.delegate("d")
 				o.must(errors.Join(o.away.writeFile("d/f", data), o.away.sync()))
 				time.Sleep(50 * time.Millisecond)
-				o.cutOff()
+				contest := o.cutOffFirst()
 				o.must(call(func(k *client.Caller) error {
 					ino, err := o.away.resolve(k, "d/f")
 					if err == nil {
@@ -54,6 +54,7 @@ func TestAsynchronousTruncationMeetsFaults(t *testing.T) {
 					}
 					return err
 				}))
+				contest()
 				want := fault(o)
 				o.peer.expect("d/f", want)
 				o.away.expect("d/f", want)

@@ -5,6 +5,8 @@
 package author
 
 import (
+	"cmp"
+	"errors"
 	"math"
 
 	"golang.org/x/sys/unix"
@@ -30,6 +32,16 @@ func (a Author) WithSession() Author {
 	return a
 }
 
+// WithProcess is WithSession that also replaces the thread by its process, which outlives it.
+func (a Author) WithProcess() Author {
+	a = a.WithSession()
+	// Only the first thread of a process has the process's number, and the test for that needs no /proc.
+	if a.Thread != 0 && errors.Is(unix.Tgkill(int(a.Thread), int(a.Thread), 0), unix.ESRCH) {
+		a.Thread = cmp.Or(readProcess(a.Thread).pid, a.Thread)
+	}
+	return a
+}
+
 func sessionOf(thread uint32) uint32 {
 	session, err := unix.Getsid(int(thread))
 	if err != nil {
@@ -38,14 +50,22 @@ func sessionOf(thread uint32) uint32 {
 	return uint32(session)
 }
 
-// resembles reports whether nothing but their threads tells a and b apart.
-func (a Author) resembles(b Author) bool {
-	sameUser := a.UID == b.UID || a.UID == AnyUser || b.UID == AnyUser
-	return sameUser && (a.Session == b.Session || a.Session == 0 || b.Session == 0)
+func (a Author) sameUser(b Author) bool {
+	return a.UID == b.UID || a.UID == AnyUser || b.UID == AnyUser
 }
 
-// either returns an author that resembles both a and b.
-func either(a, b Author) Author {
+// Resembles reports whether nothing but their threads tells a and b apart.
+func (a Author) Resembles(b Author) bool {
+	return a.sameUser(b) && (a.Session == b.Session || a.Session == 0 || b.Session == 0)
+}
+
+// SharesUserOrSession reports whether a and b may work for the same person, as a shell and its sudo do.
+func (a Author) SharesUserOrSession(b Author) bool {
+	return a.sameUser(b) || a.Session != 0 && a.Session == b.Session
+}
+
+// Either returns an author that resembles both a and b.
+func Either(a, b Author) Author {
 	if a.UID != b.UID {
 		a.UID = AnyUser
 	}

@@ -25,8 +25,9 @@ func TestWhomALossConcerns(t *testing.T) {
 		"a sibling":                 {Author{1, 40, 10}, false, false},
 		"ended":                     {Author{1, 99, 10}, true, true},
 		"ended, of another session": {Author{1, 99, 11}, false, false},
-		"ended, of another user":    {Author{2, 99, 10}, false, false},
-		"ended, its pid reused":     {Author{1, 30, 11}, false, false},
+		"ended, of another user":    {Author{2, 99, 10}, true, false},
+		"ended, its pid reused":     {Author{1, 21, 11}, false, false},
+		"a child before its setsid": {Author{1, 30, 10}, true, true},
 		"invisible":                 {Author{UID: 1}, true, true},
 	} {
 		covers := func(from, at Order) bool { return Cuts{job: from}.Covers(family(), c.who, at) }
@@ -36,11 +37,11 @@ func TestWhomALossConcerns(t *testing.T) {
 	}
 }
 
-func TestALockOutlivesItsLocker(t *testing.T) {
-	for opener, want := range map[uint32]Author{10: {1, 10, 10}, 99: {UID: 1}} {
-		if got := family().Holder(Author{1, 99, 10}, opener); got != want {
-			t.Errorf("opened by %d: the holder is %v, want %v", opener, got, want)
-		}
+// The holders of the open file are listed beside the locker, so the rest of its session is not guessed at.
+func TestALockerThatHasEndedStopsNoRunningProcess(t *testing.T) {
+	locker, sibling := Author{1, 99, 10}, Author{1, 40, 10}
+	if family().UnderLock(sibling, locker) || !family().UnderLock(sibling, Author{UID: 1, Session: 10}) {
+		t.Error("only a holder without a thread stands for its session")
 	}
 }
 

@@ -15,7 +15,7 @@ type Cuts map[Author]Order
 // change concerns all that are Related to its author.
 func (c Cuts) Covers(p *Processes, by Author, at Order) bool {
 	for loser, from := range c {
-		if at >= from && (from == 0 && p.Within(by, loser) || from > 0 && p.Related(by, loser)) {
+		if at >= from && (from == 0 && p.UnderLock(by, loser) || from > 0 && p.Related(by, loser)) {
 			return true
 		}
 	}

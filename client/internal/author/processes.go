@@ -47,18 +47,38 @@ func readProcess(thread uint32) process {
 	return process{pid: uint32(pid), parent: uint32(parent), session: sessionOf(thread)}
 }
 
-// runs reports whether the thread of a still exists. One of another session has reused its number.
-func (p *Processes) runs(a Author) bool {
+// Runs reports whether the thread of a still exists. A thread of another session has reused its number,
+// unless its process has founded that session.
+func (p *Processes) Runs(a Author) bool {
 	found := p.get(a.Thread)
-	return found.pid != 0 && (a.Session == 0 || a.Session == found.session)
+	return found.pid != 0 && (a.Session == 0 || a.Session == found.session || found.session == found.pid)
 }
 
-// Within reports whether a may be the process of root, or a descendant of it.
-func (p *Processes) Within(a, root Author) bool {
-	if !p.runs(a) || !p.runs(root) {
-		return a.resembles(root)
+// ProcessOf returns a with its process in place of its thread, or without a thread if that has ended.
+func (p *Processes) ProcessOf(a Author) Author {
+	if !p.Runs(a) {
+		return Author{UID: a.UID, Session: a.Session}
 	}
-	at, want := p.get(a.Thread), p.get(root.Thread).pid
+	found := p.get(a.Thread)
+	return Author{UID: a.UID, Thread: found.pid, Session: found.session}
+}
+
+// SameProcess reports whether two running threads belong to one process.
+func (p *Processes) SameProcess(a, b uint32) bool {
+	return p.get(a).pid != 0 && p.get(a).pid == p.get(b).pid
+}
+
+// Ancestry returns the process of a thread, followed by its ancestors.
+func (p *Processes) Ancestry(thread uint32) (pids []uint32) {
+	for at := p.get(thread); at.pid != 0 && len(pids) < maxAncestors; at = p.get(at.parent) {
+		pids = append(pids, at.pid)
+	}
+	return pids
+}
+
+// descends reports whether a running thread belongs to the process of another, or to a descendant of it.
+func (p *Processes) descends(thread, root uint32) bool {
+	at, want := p.get(thread), p.get(root).pid
 	for range maxAncestors {
 		if at.pid == want || at.pid == 0 {
 			return at.pid == want
@@ -68,36 +88,63 @@ func (p *Processes) Within(a, root Author) bool {
 	return true
 }
 
+// Within reports whether a may be the process of root, or a descendant of it.
+func (p *Processes) Within(a, root Author) bool {
+	if !p.Runs(a) || !p.Runs(root) {
+		return a.Resembles(root)
+	}
+	return p.descends(a.Thread, root.Thread)
+}
+
 // Related reports whether a may rely on a change of b: it is Within b, or an ancestor in its session,
 // which may have waited for it.
 func (p *Processes) Related(a, b Author) bool {
-	return p.Within(a, b) || a.resembles(b) && p.Within(b, a)
+	return p.Within(a, b) || a.Resembles(b) && p.Within(b, a)
 }
 
-// liveSessions returns the sessions that have a process.
-func liveSessions() (map[uint32]bool, error) {
+// UnderLock reports whether a may rely on a lock of holder. A running process does if it is the holder or a
+// descendant. A process that has ended is judged by its session, whatever its user, and so is every process
+// if the holder has no thread.
+func (p *Processes) UnderLock(a, holder Author) bool {
+	switch {
+	case holder.Thread != 0 && p.Runs(a):
+		return p.Runs(holder) && p.descends(a.Thread, holder.Thread)
+	case a.Thread != 0 && a.Session != 0 && holder.Session != 0:
+		return a.Session == holder.Session
+	}
+	return a.Resembles(holder)
+}
+
+// Running lists the processes of this host.
+func Running() (pids []uint32, _ error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list the processes: %w", err)
 	}
-	live := map[uint32]bool{}
 	for _, entry := range entries {
 		if pid, err := strconv.ParseUint(entry.Name(), 10, 32); err == nil {
-			live[sessionOf(uint32(pid))] = true
+			pids = append(pids, uint32(pid))
 		}
 	}
-	return live, nil
+	return pids, nil
 }
 
-// Holder returns the program that relies on a lock. The process that took it may have left it to the one
-// that opened the file, as in `exec 9>lock; flock 9`. If both have ended, any process of the user may
-// have the descriptor.
-func (p *Processes) Holder(locker Author, opener uint32) Author {
-	switch parent := p.get(opener); {
-	case locker.Thread == 0 || p.runs(locker):
-		return locker
-	case parent.pid != 0:
-		return Author{UID: locker.UID, Thread: opener, Session: parent.session}
+// Sessions lists the processes of each session.
+func Sessions() (map[uint32][]uint32, error) {
+	pids, err := Running()
+	members := map[uint32][]uint32{}
+	for _, pid := range pids {
+		session := sessionOf(pid)
+		members[session] = append(members[session], pid)
 	}
-	return Author{UID: locker.UID}
+	return members, err
+}
+
+// Name returns the command name of a process, or "" if it has ended.
+func Name(pid uint32) string {
+	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSuffix(string(name), "\n")
 }

@@ -19,7 +19,7 @@ type Run struct {
 }
 
 func (r *Run) absorb(next Run) {
-	r.By = either(r.By, next.By)
+	r.By = Either(r.By, next.By)
 	r.Size = next.Size
 	r.Attrs = r.Attrs || next.Attrs
 	if r.Range.Len() == 0 {
@@ -78,4 +78,14 @@ func (w *Writes) Runs(truncSeq uint32) []Run {
 		return nil
 	}
 	return slices.Clone(w.runs)
+}
+
+// AuthorsOf lists the different authors of some runs.
+func AuthorsOf(runs []Run) (authors []Author) {
+	for _, run := range runs {
+		if !slices.Contains(authors, run.By) {
+			authors = append(authors, run.By)
+		}
+	}
+	return authors
 }

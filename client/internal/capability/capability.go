@@ -9,7 +9,6 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/inode"
-	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
@@ -61,7 +60,6 @@ type Manager struct {
 	Inodes      *inode.Table
 	Requests    *request.Sender
 	Store       *objio.Store
-	Losses      *loss.Log
 	Usage       *usage.Meters
 	DirtyExpire int64
 

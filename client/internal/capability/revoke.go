@@ -208,10 +208,9 @@ func (m *Manager) endCap(in *inode.Inode) {
 			m.Data.Flush(in)
 			m.Report(in)
 		default:
-			m.Losses.Add(loss.Loss{Path: in.Path(), What: loss.Data, Bytes: uint64(m.Data.Drop(in))}, in, err)
-			m.Losses.FailSync(err)
+			in.Lose(loss.Entry{What: loss.Data, Bytes: uint64(m.Data.Drop(in)), Cause: err, By: in.Writers()})
 			in.Dirty.Abandon()
-			in.Fail(err)
+			in.Save()
 			m.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("size", in.Attr.Size).
 				Msg("the rank does not know a file that was written to here: another host has removed it, or it is lost")
 		}

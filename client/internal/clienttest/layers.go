@@ -11,7 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/inline"
 	"github.com/capstan-fs/capstan/client/internal/inode"
-	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
@@ -39,7 +38,7 @@ func (w *World) AddCaps() {
 	store := &objio.Store{Barrier: w.Sessions.Barrier}
 	store.Use(w.Objects)
 	w.Caps = &capability.Manager{Env: w.Env, Sessions: w.Sessions, Inodes: w.Inodes, Requests: w.Requests, Store: store,
-		Losses: &loss.Log{Env: w.Env}, Usage: &usage.Meters{Inodes: w.Inodes}, DirtyExpire: int64(time.Second),
+		Usage: &usage.Meters{Inodes: w.Inodes}, DirtyExpire: int64(time.Second),
 		Kernel: Nothing{}, Data: noData{}, Cache: Nothing{}, Delegations: Nothing{}, Quotas: Nothing{},
 		Inline: func(*inode.Inode, *wire.InodeStat) {}}
 	w.Requests.HeardAt = w.Caps.HeardAt
@@ -57,7 +56,7 @@ func (w *World) AddReplies() {
 // AddData adds those and Data.
 func (w *World) AddData() {
 	w.AddReplies()
-	w.Data = &writeback.Writer{Env: w.Env, Sessions: w.Sessions, Store: w.Caps.Store, Caps: w.Caps, Losses: w.Caps.Losses,
+	w.Data = &writeback.Writer{Env: w.Env, Sessions: w.Sessions, Store: w.Caps.Store, Caps: w.Caps,
 		Inline: &inline.Cache{Inodes: w.Inodes, Caps: w.Caps}, Ahead: &readahead.Cache{},
 		Files: w.Inodes.NewSet(), Budget: buffer.Budget{Max: 64 << 20}}
 	w.Caps.Data, w.Caps.Inline, w.Replies.Created = w.Data, w.Data.Inline.Apply, w.Data.Created

@@ -141,7 +141,7 @@ func TestRefusedChangeFailsTheNextFsync(t *testing.T) {
 		_, known := w.Root.Entry("a")
 		failed := errors.Is(w.Root.Errors.Last(), syscall.EIO) && errors.Is(w.Inodes.Get(100).Errors.Last(), syscall.EIO)
 		ct.Equal(w, "errors, and the name is known", []bool{failed, known}, []bool{true, false})
-		lost, _ := w.Caps.Losses.From(0)
+		lost, _ := w.Env.Losses.From(0)
 		ct.Equal(w, "loss", lost[0].What+" "+lost[0].Path, "create /a")
 	})
 }

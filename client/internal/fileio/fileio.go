@@ -152,9 +152,6 @@ func (f *Files) Release(h *inode.Handle) {
 	if !in.Use.Opens().Any() && in.Locks.Empty() {
 		in.Holders.CloseAll()
 	}
-	if h.ReportedLoss(f.Sessions.Life) {
-		f.Env.Stops.Reported(in.Ino, h.Opener())
-	}
 	h.Close()
 	f.Kernel.Closed(in)
 	f.Ahead.End(&h.Stream)

@@ -6,10 +6,12 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/quota"
@@ -66,13 +68,18 @@ func (f *Files) grow(o *op.Op, in *inode.Inode, size uint64) error {
 }
 
 // truncate changes the size in one of the ways after growAsWrite.
-func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Call, error) {
+func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *request.Call, err error) {
+	defer func() {
+		if err == nil && r.Attr.Size == 0 {
+			f.Env.Losses.Emptied(in.Ino)
+		}
+	}()
 	if err := f.Permit.AddSetIDLoss(o, in, r); err != nil {
 		return nil, err
 	}
 	defer f.Atimes.Carry(in, r.Set)
 	if in.MayExceed(r.Attr.Size) {
-		o.Destroying(in.Attr.Btime)
+		o.Removing(in.Attr.Btime)
 	}
 	if f.truncateWay(in, r, resizeInCache) == resizeInCache {
 		if err := in.AdmitAttrs(o, r.Attr.Size); err != nil {
@@ -171,7 +178,8 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 		cl.Release()
 		if result != nil {
 			in.RevertSize(oldSize)
-			in.Fail(result)
+			by, _ := cl.Author()
+			in.Lose(loss.Entry{What: r.Op.String(), Cause: result, By: []author.Author{by}})
 			f.Env.Log.Error().Err(result).Stringer("ino", in.Ino).Msg("a truncation failed after its reply: fsync and close say so")
 		}
 	})
@@ -239,7 +247,7 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 	}
 	o.Through(h)
 	if zeroes {
-		o.Destroying(in.Attr.Btime)
+		o.Overwriting(in.Attr.Btime)
 	}
 	if err := in.AdmitAttrs(o, newSize); err != nil {
 		return err

@@ -2,6 +2,7 @@ package fileio
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -33,7 +34,7 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle, dataOnly bool) error {
 	if err := in.AwaitTruncate(o); err != nil {
 		return err
 	}
-	if err := h.TakeError(); err != nil {
+	if err := h.FsyncError(o); err != nil {
 		return err
 	}
 	in.Use.Stride.Break()
@@ -64,7 +65,7 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle, dataOnly bool) error {
 	if err != nil {
 		return err
 	}
-	return h.TakeError()
+	return h.FsyncError(o)
 }
 
 // AnnouncePages makes other hosts drop their pages after a write-back without Fw.
@@ -75,11 +76,15 @@ func (f *Files) AnnouncePages(o *op.Op, in *inode.Inode) error {
 	return f.Caps.Need(o, in, nil, caps.FileWr)
 }
 
-// Sync makes everything durable that the client has. What could not be written is an error.
-func (f *Files) Sync(ctx context.Context) error {
+// ErrLostInFlush says that a Flush has come to its end, but some changes were lost on the way.
+var ErrLostInFlush = errors.New("client: sync: some writes are lost")
+
+// Flush makes everything durable that the client has. It fails for what is lost meanwhile, but not for earlier
+// losses: the caller asks the ledger about those.
+func (f *Files) Flush(ctx context.Context) error {
 	o := f.Env.Begin(&op.Caller{Cancel: ctx.Done()})
 	defer o.End()
-	before, _ := f.Data.Losses.Count()
+	before, _ := f.Env.Losses.Failures()
 	err := f.Sessions.AcrossEvictions(o, func() error {
 		if err := f.Data.SettleAll(o, func(*inode.Inode) bool { return true }); err != nil {
 			return err
@@ -92,8 +97,8 @@ func (f *Files) Sync(ctx context.Context) error {
 		}
 		return f.Sessions.AwaitSafe(o, (*session.Session).Unsafe)
 	})
-	if lost, cause := f.Data.Losses.Count(); err == nil && lost > before {
-		return fmt.Errorf("client: sync: some writes are lost: %w", cause)
+	if lost, cause := f.Env.Losses.Failures(); err == nil && lost > before {
+		return fmt.Errorf("%w: %w", ErrLostInFlush, cause)
 	}
 	return err
 }

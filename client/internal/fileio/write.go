@@ -167,7 +167,7 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 	}
 	o.Through(h)
 	if !appends && in.MayExceed(r.Off) {
-		o.Destroying(in.Attr.Btime)
+		o.Overwriting(in.Attr.Btime)
 	}
 	if err := in.AdmitData(o, r); err != nil {
 		f.Data.Cancel(room)
@@ -278,7 +278,7 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 func (f *Files) AdmitPages(o *op.Op, in *inode.Inode, r extent.Range) bool {
 	err := in.AdmitData(o, r)
 	if err != nil {
-		f.Data.Losses.Writes(in, in.Path(), r.Len(), err)
+		in.LoseWrites(r.Len(), err, o.Intent().By)
 	}
 	return err == nil
 }

@@ -3,12 +3,7 @@
 package holders
 
 import (
-	"maps"
-	"slices"
-	"sync/atomic"
-
 	"github.com/capstan-fs/capstan/client/internal/author"
-	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -31,53 +26,8 @@ type Program struct {
 
 type holder struct {
 	Program
-	lost  bool
+	lost  *lostLock // nil unless it is lost
 	saved *mountstate.Holder
-}
-
-// Registry has what concerns all files of a client. The zero Registry is ready for use.
-type Registry struct {
-	mirror *mountstate.Table[mountstate.Holder]
-
-	anyLost atomic.Bool
-	mu      lock.Leaf
-	lost    map[Program]int // counts owners
-}
-
-// MirrorIn keeps a record of each further holder for a successor process.
-func (r *Registry) MirrorIn(state *mountstate.State) { r.mirror = &state.Holders }
-
-func (r *Registry) countLost(p Program, n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.lost == nil {
-		r.lost = map[Program]int{}
-	}
-	r.lost[p] += n
-	if r.lost[p] == 0 {
-		delete(r.lost, p)
-	}
-	r.anyLost.Store(len(r.lost) > 0)
-}
-
-// AnyLost reports whether some program has lost a lock, and has not closed the file.
-func (r *Registry) AnyLost() bool { return r.anyLost.Load() }
-
-// LostBy returns the files on which a caller or one of its ancestors has lost a lock.
-func (r *Registry) LostBy(caller author.Author) (files []wire.Ino) {
-	if !r.AnyLost() {
-		return nil
-	}
-	r.mu.Lock()
-	lost := slices.Collect(maps.Keys(r.lost))
-	r.mu.Unlock()
-	var processes author.Processes
-	for _, p := range lost {
-		if processes.Within(caller, processes.Holder(p.Locker, p.Opener)) {
-			files = append(files, p.Ino)
-		}
-	}
-	return files
 }
 
 // File has the holders of one file. The inode's lock guards it.
@@ -101,7 +51,7 @@ func (r *Registry) NewFile() *File { return &File{registry: r, owners: map[Owner
 func (f *File) Ask(l wire.FileLock, p Program) {
 	owner := OwnerOf(l)
 	h := f.owners[owner]
-	if h == nil || !h.lost && (h.Locker.Thread != p.Locker.Thread || p.Locker.Thread == 0 && h.Program != p) {
+	if h == nil || h.lost == nil && (h.Locker.Thread != p.Locker.Thread || p.Locker.Thread == 0 && h.Program != p) {
 		f.Close(owner)
 		p.Locker = p.Locker.WithSession()
 		h = f.add(owner, p)
@@ -122,30 +72,31 @@ func (f *File) add(owner Owner, p Program) *holder {
 func (f *File) Restore(saved *mountstate.Holder) {
 	locker := author.Author{UID: saved.UID, Thread: saved.Thread, Session: saved.Session}
 	h := &holder{Program: Program{Ino: saved.Ino, Locker: locker, Opener: saved.Opener}, saved: saved}
-	f.owners[Owner{ID: saved.Owner, Flock: saved.Flock}] = h
+	owner := Owner{ID: saved.Owner, Flock: saved.Flock}
+	f.owners[owner] = h
 	if saved.Lost {
-		f.markLost(h)
+		f.markLost(owner, h)
 	}
 }
 
-// Lose marks the holder of a lock, and returns it.
-func (f *File) Lose(ino wire.Ino, l wire.FileLock) Program {
+// Lose marks a lock as lost, and returns the programs that rely on it.
+func (f *File) Lose(search *Search, ino wire.Ino, l wire.FileLock) []author.Author {
 	h := f.owners[OwnerOf(l)]
 	if h == nil { // a process before version 0.6.0 has left the lock
 		h = f.add(OwnerOf(l), Program{Ino: ino, Locker: author.Author{UID: author.AnyUser, Thread: l.PID}.WithSession()})
 	}
-	if !h.lost {
-		f.markLost(h)
+	if h.lost == nil {
+		f.markLost(OwnerOf(l), h)
 	}
-	return h.Program
+	return f.registry.holdersOf(h.lost, search)
 }
 
-func (f *File) markLost(h *holder) {
-	h.lost = true
+func (f *File) markLost(owner Owner, h *holder) {
+	h.lost = &lostLock{Program: h.Program, owner: owner}
 	if h.saved != nil {
 		h.saved.Lost = true
 	}
-	f.registry.countLost(h.Program, +1)
+	f.registry.add(h.lost)
 }
 
 // The methods below accept a nil File.
@@ -158,9 +109,22 @@ func (f *File) Close(owner Owner) {
 	h := f.owners[owner]
 	delete(f.owners, owner)
 	f.registry.mirror.Remove(h.saved)
-	if h.lost {
-		f.registry.countLost(h.Program, -1)
+	if h.lost != nil {
+		f.registry.remove(h.lost)
 	}
+}
+
+// AnyLost reports whether a lock of the file is lost, and its owner has not closed it.
+func (f *File) AnyLost() bool {
+	if f == nil {
+		return false
+	}
+	for _, h := range f.owners {
+		if h.lost != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // CloseAll forgets every owner.

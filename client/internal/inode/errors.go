@@ -1,41 +1,59 @@
 package inode
 
 import (
+	"cmp"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 )
 
-// Errors records losses, as Linux's errseq does.
+// Errors counts the losses of a cached inode for its open handles, as Linux's errseq does. The ledger of losses
+// has their records, and answers for handles that are opened later.
 type Errors struct {
 	seq       uint64
 	last      error
-	reported  bool
 	locksLost uint64
 	dataLost  uint64 // like locksLost
 }
 
-// Fail notes that something written is gone for good.
+// Fail makes the open handles report a loss that the ledger has.
 func (in *Inode) Fail(why error) {
 	in.Errors.seq++
 	in.Errors.last = why
-	in.Errors.reported = false
 	in.Save()
 }
+
+// Lose records that changes of the inode are gone for good. It fills in what the inode knows.
+func (in *Inode) Lose(x loss.Entry) loss.Number {
+	x.Ino = in.Ino
+	x.Path = cmp.Or(x.Path, in.Path())
+	x.Owner = in.Attr.UID
+	x.FailsFsync[0] = in.Ino
+	x.FailsSyncs = true
+	n := in.table.Env.Losses.Add(x)
+	in.Fail(x.Cause)
+	return n
+}
+
+// LoseWrites is Lose for so many bytes that will never reach the OSDs.
+func (in *Inode) LoseWrites(n uint64, cause error, by ...author.Author) {
+	in.Lose(loss.Entry{What: loss.Data, Bytes: n, Cause: cause, By: by})
+	in.Blocks.Forget()
+	in.table.Env.Log.Error().Err(cause).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("bytes", n).
+		Msg("buffered writes are lost: fsync and close say so")
+}
+
+// Unreported returns the cause if the inode has suffered a loss that no fsync has reported.
+func (in *Inode) Unreported() error { return in.table.Env.Losses.Unreported(in.Ino, in.Attr.Btime) }
 
 // Seq rises with each loss. Each open file reports a rise once.
 func (e *Errors) Seq() uint64 { return e.seq }
 
 // Last is the cause of the latest loss.
 func (e *Errors) Last() error { return e.last }
-
-// Report records that a call tells of the latest loss, and reports whether it is the first to do so.
-func (e *Errors) Report() (first bool) {
-	first = !e.reported
-	e.reported = true
-	return first
-}
 
 // LocksLost is the life of the client that lost the file's locks, or 0.
 func (e *Errors) LocksLost() uint64 { return e.locksLost }
@@ -48,12 +66,12 @@ func (e *Errors) LoseData(life uint64) { e.dataLost = life }
 
 func (e *Errors) save(r *mountstate.Inode) {
 	errno, _ := e.last.(syscall.Errno)
-	r.Errno, r.ErrorReported, r.Errors = uint32(errno), e.reported, e.seq
+	r.Errno, r.ErrorReported, r.Errors = uint32(errno), true, e.seq
 	r.LocksLost, r.OnlyData = max(e.locksLost, e.dataLost), e.dataLost > 0 && e.locksLost == 0
 }
 
 func (e *Errors) restore(r *mountstate.Inode) {
-	*e = Errors{seq: r.Errors, last: op.ErrLost, reported: r.ErrorReported, locksLost: r.LocksLost}
+	*e = Errors{seq: r.Errors, last: op.ErrLost, locksLost: r.LocksLost}
 	if r.OnlyData {
 		e.locksLost, e.dataLost = 0, r.LocksLost
 	}

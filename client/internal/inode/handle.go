@@ -23,7 +23,10 @@ type Handle struct {
 	Stream              readahead.Stream
 
 	opener     author.Author
-	errorsSeen uint64
+	errorsSeen uint64 // Errors.seq at the last fsync
+	errorsOld  uint64 // and at the open
+	closeSeen  uint64 // and at the last close of a descriptor
+	told       bool   // it was open for writing at a loss, and a call on it has reported that
 	saved      *mountstate.File
 }
 
@@ -69,12 +72,18 @@ func (h *Handle) BecomeLazy() bool {
 // since the kernel fixes both then (F8).
 func (h *Handle) ChooseCaching(direct, keepsPages bool) { h.Direct, h.KeepsPages = direct, keepsPages }
 
-// SkipReportedErrors follows the open. As on Linux, a new handle reports an earlier loss only if
-// nobody has heard of it.
+// SkipReportedErrors follows the open. As on Linux, a new handle's fsync reports an earlier loss only if
+// no fsync had done so by then.
 func (h *Handle) SkipReportedErrors() {
-	if e := &h.Inode.Errors; e.reported {
-		h.errorsSeen = e.seq
+	e := &h.Inode.Errors
+	h.errorsSeen = e.seq
+	if err := h.Inode.Unreported(); err != nil {
+		if e.seq == 0 { // the inode has left the cache since
+			h.Inode.Fail(err)
+		}
+		h.errorsSeen = e.seq - 1
 	}
+	h.errorsOld = e.seq
 }
 
 // Lost returns ErrLost if the file's locks were lost since it was opened.
@@ -93,34 +102,65 @@ func (h *Handle) Writable() error {
 	return h.Lost()
 }
 
-// ReportedLoss reports whether the file was open for writing before the given life of the client, and a
-// call on it has reported its latest loss.
-func (h *Handle) ReportedLoss(life uint64) bool {
-	return h.Write && h.Life < life && h.errorsSeen > 0 && h.errorsSeen >= h.Inode.Errors.seq
-}
-
-// OpenedBy records the caller of the open, and returns h.
+// OpenedBy records the caller of the open, and returns h. The write-back of a mapping counts for the opener,
+// and may come after its thread has ended.
 func (h *Handle) OpenedBy(o *op.Op) *Handle {
 	h.opener = op.AuthorOf(&o.Caller)
+	if h.Read && h.Write {
+		h.opener = h.opener.WithProcess()
+	}
 	return h
 }
 
 // Opener returns that caller.
 func (h *Handle) Opener() author.Author { return h.opener }
 
-// TakeError returns the loss that h has not reported yet.
-func (h *Handle) TakeError() error {
-	e := &h.Inode.Errors
-	if h.errorsSeen >= e.seq {
-		return h.Writable()
+// FsyncError returns the loss that no fsync of h has reported yet.
+func (h *Handle) FsyncError(o *op.Op) error {
+	in, losses := h.Inode, &h.Inode.table.Env.Losses
+	if h.errorsSeen >= in.Errors.seq {
+		return h.refusal()
 	}
-	h.errorsSeen = e.seq
-	e.Report()
+	h.errorsSeen = in.Errors.seq
 	if h.saved != nil {
-		h.saved.ErrorsSeen = e.seq
-		h.Inode.Save()
+		h.saved.ErrorsSeen = h.errorsSeen
 	}
+	losses.Fsynced(in.Ino, o.Intent().By)
+	if h.refusal() == nil && h.wasWriting() { // the program can repair the file through this handle
+		losses.Told(in.Ino, h.opener)
+	}
+	return in.Errors.last
+}
+
+// CloseError returns the loss for the close of one descriptor of h. Any child that has inherited a descriptor
+// closes it, mostly without a look at the result. So a close ends nothing, and the opener's own close fails
+// even if another has failed before.
+func (h *Handle) CloseError(o *op.Op) error {
+	e := &h.Inode.Errors
+	switch {
+	case !h.Write || h.errorsSeen >= e.seq:
+		return h.refusal()
+	case !h.wasWriting() && !h.Inode.table.Env.Losses.Closed(h.Inode.Ino):
+		return h.refusal()
+	case !o.Thread: // a program that uses the library has only one descriptor
+		h.told = h.wasWriting()
+		o.ActFor(h.opener)
+		return h.FsyncError(o)
+	case h.closeSeen == e.seq && !new(author.Processes).SameProcess(o.PID, h.opener.Thread):
+		return h.refusal()
+	}
+	h.closeSeen = e.seq
+	h.told = h.wasWriting()
 	return e.last
+}
+
+func (h *Handle) wasWriting() bool { return h.Write && h.errorsOld < h.Inode.Errors.seq }
+
+// refusal is Writable for a call that reports the result.
+func (h *Handle) refusal() error {
+	err := h.Writable()
+	h.told = h.told || h.Write && err != nil
+	return err
 }
 
 // Save mirrors the handle for a successor process under the kernel's number, until Close.
@@ -138,14 +178,18 @@ func (h *Handle) SaveDirectory() { h.saved.ErrorsSeen = uint64(h.Inode.Location(
 func (h *Handle) Restore(saved *mountstate.File) {
 	h.saved = saved
 	h.Life, h.errorsSeen, h.Direct = saved.Life, saved.ErrorsSeen, saved.Direct
-	h.opener = author.Author{UID: author.AnyUser, Thread: saved.Opener}
+	h.errorsOld = saved.ErrorsSeen
+	h.opener = author.Author{UID: author.AnyUser, Thread: saved.Opener}.WithSession()
 }
 
 // RestoreInSnapshot is Restore for a file in a snapshot, whose handles are all alike.
 func (h *Handle) RestoreInSnapshot(saved *mountstate.File) { h.saved = saved }
 
-// Close ends the mirror. The caller has removed the handle from the inode's counts.
+// Close ends the mirror, and the stop for a loss that h has reported. The caller has removed the handle from the inode's counts.
 func (h *Handle) Close() {
+	if h.told {
+		h.Inode.table.Env.Losses.Told(h.Inode.Ino, h.opener)
+	}
 	if h.saved != nil {
 		h.Inode.table.Env.State.Files.Remove(h.saved)
 	}

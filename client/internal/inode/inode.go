@@ -90,7 +90,8 @@ type Inode struct {
 	linksInDoubt bool
 	writes       *author.Writes     // nil until it is written
 	overwrites   *author.Overwrites // nil while the file is clean
-	reached      author.Order       // the last change that Env.Reached has heard of
+	savedWriters []*mountstate.Writer
+	reached      author.Order // the last change that Env.Reached has heard of
 
 	table    *Table
 	lock     lock.Inode

@@ -76,9 +76,19 @@ func (c *Cache) AfterLock(o *op.Op, locked *inode.Inode) (err error) {
 
 // BeforeUnlock makes stores to mappings visible to other hosts.
 func (c *Cache) BeforeUnlock(o *op.Op) error {
+	return c.writeBackStores(o, c.sharedFiles(o), HidesStores)
+}
+
+// BeforeLostLockEnds writes back the stores to all mappings, so that those of the lock's holder are refused.
+func (c *Cache) BeforeLostLockEnds(o *op.Op) error {
+	o.SetExclusive(true)
+	return c.writeBackStores(o, slices.Collect(c.inodes.All), func(in *inode.Inode) bool { return in.Mapping.MayBeDirty() })
+}
+
+func (c *Cache) writeBackStores(o *op.Op, files []*inode.Inode, wanted func(*inode.Inode) bool) error {
 	drops := map[*inode.Inode]*staleDrop{}
-	for _, in := range c.sharedFiles(o) {
-		if HidesStores(in) {
+	for _, in := range files {
+		if wanted(in) {
 			in.Ref()
 			defer in.Unref()
 			drops[in] = c.dropStale(in)

@@ -164,7 +164,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		return err
 	}
 	if m.Lost() && !m.Bases.Covers(off, data) {
-		c.files.Data.Losses.Writes(in, in.Path(), uint64(len(data)), op.ErrLost)
+		in.LoseWrites(uint64(len(data)), op.ErrLost, o.Intent().By)
 		return op.ErrLost
 	}
 	in.Use.BeginWrite() // the changes are valid for the caps of this moment

@@ -115,7 +115,10 @@ func (n *Namespace) Remove(o *op.Op, dir, newDir *inode.Inode, r wire.Request) e
 		if err != nil {
 			return err
 		}
-		if err := n.remove(o, dir, newDir, try, again); try.Expect == nil || !errors.Is(err, permission.ErrUnexpected) {
+		declared := o.Stopped()
+		err = n.remove(o, dir, newDir, try, again)
+		unexpected := try.Expect != nil && errors.Is(err, permission.ErrUnexpected)
+		if !unexpected && (declared || !errors.Is(err, op.ErrVictimUnknown)) {
 			return err
 		}
 		o.Unlock(mark)
@@ -145,7 +148,7 @@ func (n *Namespace) remove(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 // another. If the client died then, both versions would be gone. ext4 does the same (auto_da_alloc).
 // A rename to a name that seems free does not wait, but is made conditional on that.
 func (n *Namespace) storeBeforeReplace(o *op.Op, from, to *inode.Inode, r *wire.Request, again bool) error {
-	if n.Data.Files.Len() == 0 && !n.Data.Losses.Any() {
+	if n.Data.Files.Len() == 0 && !n.Env.Losses.AnyUnreported() {
 		return nil
 	}
 	if r.RenameFlags&wire.RenameExchange != 0 {
@@ -157,7 +160,21 @@ func (n *Namespace) storeBeforeReplace(o *op.Op, from, to *inode.Inode, r *wire.
 		r.Expect.NewName = new(wire.Ino)
 		return nil
 	}
-	return n.storeNamed(o, from, r.Name)
+	err := n.storeNamed(o, from, r.Name)
+	if err == nil || r.RenameFlags&wire.RenameExchange != 0 || !n.Env.Losses.AnyUnreported() {
+		return err
+	}
+	// A file that has lost data may still move to a free name.
+	target, lookupErr := n.Requests.Resolve(o, to, r.NewName, again)
+	if target != nil {
+		target.Unref()
+	}
+	if target != nil || lookupErr != nil {
+		return err
+	}
+	r.Expect = cmp.Or(r.Expect, &wire.Expect{})
+	r.Expect.NewName = new(wire.Ino)
+	return nil
 }
 
 // storeNamed waits until no change that follows can become durable before the data of a file.
@@ -171,7 +188,7 @@ func (n *Namespace) storeNamed(o *op.Op, dir *inode.Inode, name string) error {
 	if err := n.Data.Settle(o, in); err != nil {
 		return err
 	}
-	return n.Data.Losses.TakeUnreported(o, in.Ino)
+	return in.Unreported()
 }
 
 // errVanished: the file that a create has found was deleted before it could be opened.

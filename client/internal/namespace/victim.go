@@ -14,7 +14,11 @@ func (n *Namespace) declareVictim(o *op.Op, dir, newDir *inode.Inode, r *wire.Re
 	if r.Op == wire.OpRmdir || r.RenameFlags&(wire.RenameNoReplace|wire.RenameExchange) != 0 {
 		return nil
 	}
-	o.Destroying(wire.Time{})
+	if r.Op == wire.OpRename && r.Expect != nil && r.Expect.NewName != nil && *r.Expect.NewName == 0 {
+		o.Sparing()
+		return nil
+	}
+	o.Removing(wire.Time{})
 	if !o.Stopped() {
 		return nil
 	}
@@ -38,7 +42,7 @@ func (n *Namespace) declareVictim(o *op.Op, dir, newDir *inode.Inode, r *wire.Re
 	case victim == nil || victim.IsDir():
 		o.Sparing()
 	default:
-		o.Destroying(victim.Attr.Btime)
+		o.Removing(victim.Attr.Btime)
 	}
 	return nil
 }

@@ -1,14 +1,19 @@
 package op
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// sweepInterval is how often the stops of ended sessions are dropped.
+// sweepInterval is how often the ledger of losses looks for ended sessions.
 const sweepInterval = int64(10 * time.Second)
+
+// ErrVictimUnknown refuses a removal that might be admitted if it said how old its file is.
+var ErrVictimUnknown = fmt.Errorf("%w", ErrLost)
 
 // OpenFile is one through which a call makes its change.
 type OpenFile interface {
@@ -20,10 +25,14 @@ type OpenFile interface {
 type Intent struct {
 	By       author.Author
 	destroys bool      // a file, or some of its data
+	removes  bool      // by a deletion, truncation or replacement, and not by an overwrite
 	born     wire.Time // when that file was made; zero: unknown
 	through  OpenFile  // may be nil
 	reclaims uint64    // that had ended when the call began
 }
+
+// Removes reports whether the call may delete, truncate or replace a file.
+func (i Intent) Removes() bool { return i.destroys && i.removes }
 
 // Admit decides whether a call may change anything. Every change passes it after its last wait: a request
 // when it is sent or completed from the cache, and a write when it has its caps. It refuses
@@ -31,7 +40,8 @@ type Intent struct {
 //   - a change through an open file that has lost its locks or its data;
 //   - any change by a program that has lost a lock, until it closes that file;
 //   - a call that has waited through a reclaim in which its program lost a change or a lock;
-//   - a call that destroys something older than a loss of its program, until that knows of the loss.
+//   - a call that destroys something older than a loss of its program, until that knows of the loss;
+//   - anybody's removal of an older file, if it has waited through a reclaim that lost a change.
 func (e *Env) Admit(call Intent) error {
 	if call.through != nil {
 		if err := call.through.Writable(); err != nil {
@@ -40,32 +50,23 @@ func (e *Env) Admit(call Intent) error {
 	}
 	switch {
 	case len(e.Holders.LostBy(call.By)) > 0,
-		call.reclaims < e.cutBy && e.cuts.Covers(&author.Processes{}, call.By, author.Last),
-		call.destroys && e.Stops.Protect(call.born, call.By):
+		call.reclaims < e.lossy.reclaims && e.lossy.cuts.Covers(&author.Processes{}, call.By, author.Last),
+		call.destroys && e.Losses.Protects(call.born, call.By):
 		return ErrLost
+	case !call.Removes() || !e.heldUp(call) || !call.born.Before(e.lossy.at):
+		return nil
+	case call.born == wire.Time{}:
+		return ErrVictimUnknown
 	}
-	return nil
+	return ErrLost
 }
 
-// Reclaimed ends a reclaim, and takes over its cuts. It needs an exclusive operation.
-func (e *Env) Reclaimed(cuts author.Cuts) {
-	e.reclaims++
-	if len(cuts) > 0 {
-		e.cuts, e.cutBy = cuts, e.reclaims
+// SweepLosses tells the ledger from time to time which sessions have ended. Only the client's tick calls it.
+func (e *Env) SweepLosses(o *Op, now int64) {
+	if now-e.sweptAt >= sweepInterval {
+		e.sweptAt = now
+		o.Unlocked(e.Losses.Sweep)
 	}
-}
-
-// SweepStops drops the stops of ended sessions from time to time. Only the client's tick calls it.
-func (e *Env) SweepStops(o *Op, now int64) {
-	if !e.Stops.Any() || now-e.sweptAt < sweepInterval {
-		return
-	}
-	e.sweptAt = now
-	o.Unlocked(func() {
-		if err := e.Stops.Sweep(); err != nil {
-			e.Log.Warn().Err(err).Msg("cannot tell whether the programs that have lost changes have ended")
-		}
-	})
 }
 
 // NextOrder numbers a change that succeeds now.
@@ -115,21 +116,31 @@ func (o *Op) ActFor(a author.Author) {
 // Through names the open file that the operation changes.
 func (o *Op) Through(f OpenFile) { o.intent.through = f }
 
-// Destroying says that the operation deletes, truncates or overwrites a file that was made at the given
-// time. Zero stands for any time.
-func (o *Op) Destroying(born wire.Time) {
+// Removing says that the operation deletes, truncates or replaces a file that was made at the given time.
+// Zero stands for any time.
+func (o *Op) Removing(born wire.Time) {
+	o.Overwriting(born)
+	o.intent.removes = true
+}
+
+// Overwriting is Removing for an operation that changes a file's data in place.
+func (o *Op) Overwriting(born wire.Time) {
 	// Neither a server's next request nor a caller without a process relies on an unsynced change.
 	o.intent.destroys = !o.Serves && (o.Thread || o.PID != 0)
 	o.intent.born = born
 }
 
-// Sparing takes Destroying back.
+// Sparing takes Removing back.
 func (o *Op) Sparing() { o.intent.destroys = false }
 
 // Stopped reports whether Admit depends on the age of what the operation destroys.
 func (o *Op) Stopped() bool {
-	return o.env.Stops.Any() && o.env.Stops.Protect(wire.Time{}, o.Intent().By)
+	e := o.env
+	return e.Losses.AnyStop() && e.Losses.Protects(wire.Time{}, o.Intent().By) || e.heldUp(o.Intent())
 }
+
+// Asker describes the caller to the ledger of losses.
+func (o *Op) Asker(admin bool) loss.Asker { return loss.Asker{Author: o.Intent().By, Admin: admin} }
 
 // Admit is Env.Admit for the operation.
 func (o *Op) Admit() error { return o.env.Admit(o.Intent()) }

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/internal/base/agreedtime"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
@@ -25,7 +26,7 @@ import (
 // Errors that end a call, besides the errno of a rank.
 var (
 	ErrInterrupted = errors.New("client: abandoned by its caller")
-	ErrLost        = errors.New("client: the session was lost, with what it had not yet made durable")
+	ErrLost        = loss.ErrLost
 	ErrClosed      = errors.New("client: closed")
 )
 
@@ -48,7 +49,7 @@ type Env struct {
 	AfterUnlock func()       // sends what was queued under them
 
 	Holders holders.Registry
-	Stops   author.Stops
+	Losses  loss.Ledger
 	Reached author.Reached
 
 	mount lock.Mount
@@ -58,9 +59,8 @@ type Env struct {
 	order       atomic.Uint64
 	lastRequest atomic.Uint64
 	reclaims    uint64      // that have ended
-	cutBy       uint64      // the last of them that has lost something
-	cuts        author.Cuts // what that one has lost
-	sweptAt     int64       // by SweepStops
+	lossy       lossyReturn // the last of them that has lost something
+	sweptAt     int64       // by SweepLosses
 
 	// SlowExpiries counts the expiries of names that may be waiting for a call in their directory.
 	SlowExpiries atomic.Int32
@@ -68,8 +68,11 @@ type Env struct {
 
 // NewEnv returns an environment whose hooks do nothing.
 func NewEnv(log zerolog.Logger, now func() int64) *Env {
-	return &Env{Log: log, Now: now, Closed: make(chan struct{}), Denied: make(chan struct{}),
+	e := &Env{Log: log, Now: now, Closed: make(chan struct{}), Denied: make(chan struct{}),
 		BeforeWait: func(Reason) {}, AfterUnlock: func() {}}
+	e.Losses.Log = log
+	e.Losses.Wall = e.Wall
+	return e
 }
 
 // CheckAtUnlock makes each exclusive operation call check before it unlocks.

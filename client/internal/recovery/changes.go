@@ -26,6 +26,7 @@ type strandedChange struct {
 
 	repetition *request.Call // by the reclaim
 	repeated   bool
+	withheld   bool
 }
 
 type entryName struct {
@@ -52,6 +53,7 @@ func (ch *strandedChange) names() []entryName {
 }
 
 func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
+	r.saveAcknowledged(s)
 	kept, reads := s.TakeAll()
 	repeats := map[*request.Call]*strandedChange{}
 	for _, ch := range r.changes {
@@ -78,6 +80,15 @@ func (r *reclaim) takeRequests(o *op.Op, s *session.Session) {
 	r.postpone(reads...)
 }
 
+// saveAcknowledged lets a successor process report a session's changes, should this one die during the reclaim.
+func (r *reclaim) saveAcknowledged(s *session.Session) {
+	for _, e := range s.Kept() {
+		if state := r.Env.State; state != nil && e.Early && request.Of(e.Call).ByProgram() {
+			r.saved = append(r.saved, state.Unconfirmed.Add(r.Replies.Describe(request.Of(e.Call))))
+		}
+	}
+}
+
 func (r *reclaim) strandChange(cl *request.Call, acknowledged bool) *strandedChange {
 	ch := &strandedChange{call: cl, inodes: cl.Awaits, path: r.Replies.PathOf(cl.Req), acknowledged: acknowledged}
 	if ch.inodes[2] == nil {
@@ -97,11 +108,20 @@ func (r *reclaim) strandChange(cl *request.Call, acknowledged bool) *strandedCha
 
 // loseChange gives up a request, and the later changes of its program.
 func (r *reclaim) loseChange(ch *strandedChange) {
+	r.noteAbsent(ch)
+	ch.withheld = false
+	by, at := ch.call.Author()
+	r.cut(by, at)
+}
+
+// noteAbsent records what later changes can no longer rely on.
+func (r *reclaim) noteAbsent(ch *strandedChange) {
 	for _, name := range ch.names() {
 		r.lostNames[name] = true
 	}
-	by, at := ch.call.Author()
-	r.cut(by, at)
+	if ch.resizes() {
+		r.lostSizes[ch.victim()] = true
+	}
 }
 
 // removes reports whether the request deletes or replaces what lies at a place.
@@ -132,6 +152,7 @@ func (r *reclaim) repeat(o *op.Op, ch *strandedChange) error {
 		ch.repeated = true
 		r.noteSnapshot(m, ch.path, req.UID)
 	})
+	ch.repetition.Repeats(ch.call)
 	return r.ask(o, ch.rank, ch.repetition)
 }
 
@@ -158,5 +179,5 @@ func (r *reclaim) stored(o *op.Op, in *inode.Inode, rename *strandedChange) bool
 			return false
 		}
 	}
-	return !r.over() && r.Data.Settle(o, in) == nil && !r.over() && r.Data.Losses.TakeUnreported(o, in.Ino) == nil
+	return !r.over() && r.Data.Settle(o, in) == nil && !r.over() && in.Unreported() == nil
 }

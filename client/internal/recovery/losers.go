@@ -3,44 +3,61 @@ package recovery
 import (
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
+	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// A loser has seen a change succeed that the reclaim has given up.
-type loser struct {
-	by   author.Author
-	file *inode.Inode // that it has made, written or truncated; nil for other changes
+// A lostWork is a loss whose authors are stopped at the end of the reclaim.
+type lostWork struct {
+	number loss.Number
+	file   *inode.Inode // that they have made, written or truncated; nil for other changes
 }
 
-func (r *reclaim) loserOf(ch *strandedChange) loser {
-	by, _ := ch.call.Author()
-	switch req := ch.call.Req; {
-	case session.MakesFile(req.Op):
-		return loser{by, ch.inodes[2]}
-	case req.Op == wire.OpSetattr:
-		return loser{by, r.Inodes.Get(req.Ino)}
+// reportChange records a request that the reclaim has given up.
+func (r *reclaim) reportChange(o *op.Op, ch *strandedChange) {
+	req, x := ch.call.Req, loss.Entry{Path: ch.path, Cause: op.ErrLost, FailsSyncs: true}
+	if ch.withheld {
+		x.Cause = errWithheld
+		x.FailsSyncs = !ch.onlyDeletes()
 	}
-	return loser{by: by}
+	work := lostWork{number: r.Replies.Lost(o, r.Replies.Describe(ch.call), x)}
+	switch {
+	case session.MakesFile(req.Op):
+		work.file = ch.inodes[2]
+	case req.Op == wire.OpSetattr:
+		work.file = r.Inodes.Get(req.Ino)
+	}
+	if in := work.file; in != nil && ch.resizes() {
+		in.Errors.LoseData(r.life)
+		in.Save()
+	}
+	if !ch.withheld {
+		r.loseChange(ch)
+		r.lostWork = append(r.lostWork, work)
+	}
 }
 
 // stopLosers keeps them from destroying what exists by now. It leaves out those that have lost a lock:
 // they change nothing until they close that file, which tells them that all their unsynced work is lost.
 func (r *reclaim) stopLosers() {
-	now := r.Env.Wall()
-	stopped := map[author.Author]bool{} // at most one for each loser
-	for x := range r.losers {
-		if !stopped[x.by] && len(r.Env.Holders.LostBy(x.by)) > 0 {
-			continue
+	verdicts := map[author.Author]bool{}
+	hasLostLock := func(by author.Author) bool {
+		if _, known := verdicts[by]; !known {
+			verdicts[by] = len(r.Env.Holders.LostBy(by)) > 0
 		}
-		stopped[x.by] = true
-		var reportedBy wire.Ino
-		if in := x.file; in != nil && in.Use.Opens().Write > 0 {
-			reportedBy = in.Ino
-		}
-		r.Env.Stops.Add(r.processes, x.by, reportedBy, now)
+		return verdicts[by]
 	}
-	if len(stopped) > 0 {
+	stopped := false
+	for _, work := range r.lostWork {
+		var openFile wire.Ino
+		if in := work.file; in != nil && in.Use.Opens().Write > 0 {
+			openFile = in.Ino
+		}
+		stopped = r.Env.Losses.Stop(work.number, openFile, r.processes, hasLostLock) || stopped
+	}
+	if stopped {
 		r.Env.Log.Warn().Msg("programs have lost changes, and get EIO if they delete or overwrite older files")
 	}
 }

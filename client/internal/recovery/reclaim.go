@@ -10,12 +10,14 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -34,9 +36,15 @@ type reclaim struct {
 	cuts      author.Cuts
 	spreadDue bool // a cut is newer than the last spreadCuts
 	processes *author.Processes
+	search    *holders.Search
 	lostNames map[entryName]bool // that a lost change has named
-	losers    map[loser]bool     // at most one for each step
+	lostSizes map[wire.Ino]bool  // files whose truncation is lost
+	lostWork  []lostWork         // at most one for each step
 	missed    map[string]bool    // paths for which a snapshot has been reported
+
+	firstLoss   author.Order // the earliest change that is lost; 0: none is
+	anyWithheld bool
+	saved       []*mountstate.Unconfirmed // the changes, for a successor process
 }
 
 // evictedSession is what the rank has said about one.
@@ -50,7 +58,7 @@ type evictedSession struct {
 // finished. Without inherit it is lost.
 func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	next := &reclaim{Recovery: r, ranks: map[*session.Session]*evictedSession{}, files: map[*inode.Inode]*strandedFile{},
-		missed: map[string]bool{}, cuts: author.Cuts{}, lostNames: map[entryName]bool{}, losers: map[loser]bool{}}
+		missed: map[string]bool{}, cuts: author.Cuts{}, lostNames: map[entryName]bool{}, lostSizes: map[wire.Ino]bool{}}
 	if old := r.reclaim; old != nil && inherit {
 		old.takeFlushes(false)
 		*next = *old
@@ -59,8 +67,10 @@ func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 		old.end(o)
 		next.postponed = old.postponed
 		next.cuts = old.cuts
+		next.firstLoss = old.firstLoss
 	}
 	next.processes = &author.Processes{}
+	next.search = &holders.Search{}
 	next.forgotten = make(chan struct{})
 	next.postpone(r.Sessions.TakeHeld()...)
 	r.reclaim = next
@@ -125,7 +135,7 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 	}
 	r.end(o)
 	r.reclaim = nil
-	r.Env.Reclaimed(r.cuts)
+	r.Env.Reclaimed(r.cuts, r.firstLoss != 0)
 	for _, cl := range r.Sessions.EndReclaim() {
 		r.postponed = append(r.postponed, request.Of(cl))
 	}
@@ -222,7 +232,7 @@ func (r *reclaim) noteSnapshot(m *wire.Reply, path string, uid uint32) {
 	}
 	r.missed[path] = true
 	cause := fmt.Errorf("the snapshots up to %q were taken while this mount was evicted, and lack its last changes", m.MissedSnapshot)
-	r.Data.Losses.Add(loss.Loss{Path: path, What: loss.Snapshot, UID: uid}, nil, cause)
+	r.Env.Losses.Add(loss.Entry{What: loss.Snapshot, Path: path, Owner: uid, Cause: cause})
 	r.Env.Log.Warn().Err(cause).Str("file", path).Msg("a snapshot is incomplete")
 }
 
@@ -258,13 +268,7 @@ func (r *reclaim) end(o *op.Op) {
 	for _, ch := range r.changes {
 		switch cl := ch.call; {
 		case ch.pending():
-			r.Replies.Lost(o, cl.Req, ch.path, op.ErrLost)
-			r.loseChange(ch)
-			r.losers[r.loserOf(ch)] = true
-			if in := r.Inodes.Get(cl.Req.Ino); in != nil && cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0 {
-				in.Errors.LoseData(r.life)
-				in.Save()
-			}
+			r.reportChange(o, ch)
 		case ch.acknowledged:
 		case ch.applied(): // this stands in for the lost reply
 			m := &wire.Reply{Tid: cl.Req.Tid}
@@ -280,6 +284,9 @@ func (r *reclaim) end(o *op.Op) {
 	}
 	r.postponed = append(again, r.postponed...)
 	r.stopLosers()
+	for _, saved := range r.saved {
+		r.Env.State.Unconfirmed.Remove(saved)
+	}
 	for in := range r.files {
 		in.Stranded = false
 		in.Save()

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/filelock"
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/recovery"
 	"github.com/capstan-fs/capstan/client/internal/session"
@@ -72,7 +73,7 @@ func TestReclaimRestoresLocksAndDataAheadOfOtherRequests(t *testing.T) {
 		w.Reply(w.Asked(wire.OpGetattr), wire.Reply{Target: ct.Stat(7, caps.Pin)})
 		w.Reply(w.Asked(wire.OpOpen), wire.Reply{Target: ct.Stat(7, ct.Sole)})
 		w.Asked(wire.OpStatfs)
-		ct.Equal(w, "stored, size, lost", []any{w.Objects.Of(7, 0), in.Attr.Size, w.Data.Losses.Any()}, []any{"data", uint64(4), false})
+		ct.Equal(w, "stored, size, lost", []any{w.Objects.Of(7, 0), in.Attr.Size, w.Env.Losses.Any()}, []any{"data", uint64(4), false})
 	})
 }
 
@@ -83,11 +84,13 @@ func TestWhatCannotBeReclaimedIsReported(t *testing.T) {
 		w.Buffer(written.Inode, "data", 0)
 		evict(w, wire.SessionOpened{})
 		var lost []string
-		for _, x := range w.Data.Losses.Report().Losses {
+		for _, x := range w.Env.Losses.Report(loss.Asker{Admin: true}, nil).Losses {
 			lost = append(lost, x.Path+" "+x.What)
 		}
 		ct.Equal(w, "losses", slices.Sorted(slices.Values(lost)), []string{"/f7 data", "/f8 locks"})
-		ct.Equal(w, "errors", []error{written.TakeError(), lockedFile.TakeError(), idle.TakeError()}, []error{op.ErrLost, op.ErrLost, nil})
+		w.Env.Exclusively(func(o *op.Op) {
+			ct.Equal(w, "errors", []error{written.FsyncError(o), lockedFile.FsyncError(o), idle.FsyncError(o)}, []error{op.ErrLost, op.ErrLost, nil})
+		})
 		ct.Equal(w, "caps, object operations", []int{int(idle.Inode.Cap.Issued()), w.Objects.Submitted}, []int{0, 0})
 	})
 }

@@ -2,8 +2,10 @@ package recovery
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
+	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
@@ -39,6 +41,7 @@ func (r *reclaim) replay(o *op.Op) {
 		r.eachFile(o, existing, r.checkData)
 	}
 	var due []*strandedFile
+	births := r.births()
 	for _, s := range steps {
 		// Data goes back in parallel, and at the latest before a request that could destroy its source.
 		if s.change != nil && !delegation.MakesInode(s.change.call.Req.Op) {
@@ -50,8 +53,10 @@ func (r *reclaim) replay(o *op.Op) {
 		}
 		r.spreadCuts()
 		switch {
-		case s.change != nil && r.cuts.Covers(r.processes, s.by, s.at):
+		case s.change != nil && r.isCut(s.by, s.at):
 			r.loseChange(s.change)
+		case s.change != nil && r.mustWithhold(s.change, births):
+			r.withhold(s.change)
 		case s.change != nil:
 			r.replayChange(o, s.change)
 		case s.run == s.file.due && !r.covers(s.file.runs[s.run]):
@@ -128,7 +133,9 @@ func (r *reclaim) replayChange(o *op.Op, ch *strandedChange) {
 	if r.over() {
 		return
 	}
-	if err != nil {
+	if ch.call.Req.Op == wire.OpRmdir && r.anyWithheld && errors.Is(err, syscall.ENOTEMPTY) {
+		r.withhold(ch)
+	} else if err != nil {
 		r.loseChange(ch)
 	}
 	if f := r.files[ch.inodes[2]]; f != nil && session.MakesFile(ch.call.Req.Op) {
@@ -136,17 +143,33 @@ func (r *reclaim) replayChange(o *op.Op, ch *strandedChange) {
 	}
 }
 
-// covers reports whether a run is given up. Only a lost lock does that to one which precedes a change that
-// the cluster has: that may be the deletion of its source.
-func (r *reclaim) covers(run author.Run) bool {
-	if !r.cuts.Covers(r.processes, run.By, run.At) {
+// isCut reports whether a change lies behind a cut. No cut applies to a change that precedes a removal which the
+// cluster has, since that may have been the removal of its source. After a lost lock only the removals of the
+// same user or session count: the change then reaches the cluster later than the lock's next holder expects.
+func (r *reclaim) isCut(by author.Author, at author.Order) bool {
+	if !r.cuts.Covers(r.processes, by, at) {
 		return false
 	}
-	return !r.Env.Reached.Beyond(run.By, run.At) || r.cuts.Covers(r.processes, run.By, 0)
+	remover := author.Author{UID: author.AnyUser}
+	if r.hasLostLock(by) {
+		remover = by
+	}
+	return !r.Env.Reached.RemovalBeyond(remover, at)
+}
+
+func (r *reclaim) hasLostLock(by author.Author) bool { return r.cuts.Covers(r.processes, by, 0) }
+
+// covers reports whether a run is given up. Unless a lock is lost, any later change of its session that the
+// cluster has keeps the run, so that the program is left with a prefix.
+func (r *reclaim) covers(run author.Run) bool {
+	return r.isCut(run.By, run.At) && (!r.Env.Reached.Beyond(run.By, run.At) || r.hasLostLock(run.By))
 }
 
 // cut gives up a program's changes from a point on.
 func (r *reclaim) cut(by author.Author, at author.Order) {
+	if r.firstLoss == 0 || at < r.firstLoss {
+		r.firstLoss = at
+	}
 	if r.cuts.Add(r.processes, by, at) {
 		r.spreadDue = true
 	}
@@ -182,13 +205,14 @@ func (r *reclaim) takeRelease(in *inode.Inode) {
 // rank judges the reclaim of an unlock like that of an exclusive lock, and this one has no other effect.
 func (r *reclaim) checkRelease(o *op.Op, x release, steps []step) {
 	const nobody = 1<<64 - 1
-	if !slices.ContainsFunc(steps, func(s step) bool { return s.at <= x.At && r.processes.Within(s.by, x.By) }) {
+	holder := r.processes.ProcessOf(x.By) // the file is closed, so a session stands in for a locker that has ended
+	if !slices.ContainsFunc(steps, func(s step) bool { return s.at <= x.At && r.processes.UnderLock(s.by, holder) }) {
 		return
 	}
 	unlock := wire.FileLock{Type: wire.LockUnlock, Owner: nobody, Flock: x.Lock.Flock, Start: x.Lock.Start, End: x.Lock.End}
 	req := &wire.Request{Op: wire.OpSetlk, Flags: wire.ReqReclaim, Ino: x.ino, Lock: unlock}
 	if r.ask(o, x.rank, r.newCall(req, nil)) != nil && !r.over() {
-		r.cuts.AddLock(x.By)
+		r.cuts.AddLock(holder)
 		r.spreadDue = true
 	}
 }

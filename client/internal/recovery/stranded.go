@@ -187,40 +187,71 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 
 // lose gives up what has not been restored, and reports it.
 func (r *reclaim) lose(f *strandedFile) {
-	in, losses := f.in, r.Data.Losses
-	if f.unlocked && !in.Locks.Empty() {
-		for l := range in.Locks.All() {
-			holder := in.EnsureHolders().Lose(in.Ino, l)
-			r.cuts.AddLock(r.processes.Holder(holder.Locker, holder.Opener))
-			r.spreadDue = true
-		}
-		if in.IsFile() && !in.Use.Opens().Any() { // no close will come
-			in.Holders.CloseAll()
-		}
-		in.Errors.LoseLocks(r.life)
-		in.Locks.Clear(in.LockMirror())
-		for _, l := range f.asked {
-			r.Locks.UnlockOwner(in, l.Owner, l.Flock)
-		}
-		losses.Add(loss.Loss{Path: f.path, What: loss.Locks, UID: in.LockUID}, nil, op.ErrLost)
-		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: the file's locks are lost")
+	if f.unlocked && !f.in.Locks.Empty() {
+		r.loseLocks(f)
 	}
-	f.unstored = f.unstored && !f.recoverable
-	if f.unstored && !f.discarded {
-		for _, run := range f.runs[f.restored:] {
-			r.cut(run.By, run.At)
-			r.losers[loser{run.By, in}] = true
-		}
+	if f.unstored && !f.recoverable {
+		r.loseData(f)
+		f.lost = true
 	}
+	f.unlocked = false
+	f.unstored = false
+	f.data = nil
+}
+
+func (r *reclaim) loseLocks(f *strandedFile) {
+	in := f.in
+	var lockers []author.Author
+	for l := range in.Locks.All() {
+		holders := in.EnsureHolders().Lose(r.search, in.Ino, l)
+		for _, holder := range holders {
+			r.cuts.AddLock(holder)
+		}
+		lockers = append(lockers, holders[0])
+		r.spreadDue = true
+	}
+	if in.IsFile() && !in.Use.Opens().Any() { // no close will come
+		in.Holders.CloseAll()
+	}
+	in.Errors.LoseLocks(r.life)
+	in.Locks.Clear(in.LockMirror())
+	for _, l := range f.asked {
+		r.Locks.UnlockOwner(in, l.Owner, l.Flock)
+	}
+	r.Env.Losses.Add(loss.Entry{What: loss.Locks, Ino: in.Ino, Path: f.path, Owner: in.LockUID, By: slices.Compact(lockers), Cause: op.ErrLost})
+	r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: the file's locks are lost")
+}
+
+func (r *reclaim) loseData(f *strandedFile) {
+	in, runs := f.in, f.runs[f.restored:]
+	stops := !f.discarded && len(runs) > 0
+	x := loss.Entry{Path: f.path, Cause: op.ErrLost, By: author.AuthorsOf(runs)}
+	if len(runs) == 0 {
+		x.By = in.Writers()
+	}
+	work := lostWork{file: in}
 	switch rest := f.dataOf(f.restored, len(f.runs)); {
-	case !f.unstored || f.deleted:
+	case f.deleted && !stops:
+	case f.deleted: // nobody misses the data, but it may have been a copy
+		x.Ino = in.Ino
+		work.number = r.Env.Losses.Add(x)
 	case len(rest) > 0:
+		x.What = loss.Data
+		x.Bytes = uint64(rest.Bytes())
 		in.Errors.LoseData(r.life)
-		losses.Writes(in, f.path, uint64(rest.Bytes()), op.ErrLost)
+		in.Blocks.Forget()
+		work.number = in.Lose(x)
+		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Uint64("bytes", x.Bytes).
+			Msg("buffered writes are lost: fsync and close say so")
 	default:
-		in.Fail(op.ErrLost)
-		losses.Add(loss.Loss{Path: f.path, What: loss.Attrs, UID: in.Attr.UID}, nil, op.ErrLost)
+		x.What = loss.Attrs
+		work.number = in.Lose(x)
 		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: size and times of the last writes may be lost")
 	}
-	f.lost, f.unlocked, f.unstored, f.data = f.lost || f.unstored, false, false, nil
+	if stops {
+		for _, run := range runs {
+			r.cut(run.By, run.At)
+		}
+		r.lostWork = append(r.lostWork, work)
+	}
 }

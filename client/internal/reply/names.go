@@ -131,6 +131,8 @@ func (a *Applier) renamed(cl *request.Call, from, to *inode.Inode) {
 	target, knowsTarget := to.Believes(r.NewName)
 	if target != 0 || !knowsTarget {
 		cl.Replaced(source)
+	} else {
+		cl.Spared()
 	}
 	oneRank := from.At == to.At && !from.HasParts() && !to.HasParts()
 	known := r.RenameFlags&wire.RenameWhiteout == 0 && knowsSource && knowsTarget && source != 0 && oneRank

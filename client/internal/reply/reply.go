@@ -4,7 +4,6 @@ package reply
 
 import (
 	"fmt"
-	"path"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/capability"
@@ -91,6 +90,7 @@ func (a *Applier) Complete(o *op.Op, cl *request.Call, m *wire.Reply) {
 	}
 	a.Apply(o, cl, x)
 	noteOwnChange(cl, x)
+	a.awaitConfirmation(cl)
 	a.SaveOutcome(cl)
 	if cl.Target != nil && m.Early && session.MakesFile(cl.Req.Op) {
 		cl.Target.Changes.BeginCreation(&cl.Call)
@@ -172,7 +172,6 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 		}
 		mark := in.Lock(o)
 		if errno != 0 { // the cache shows a change that has not happened
-			in.Fail(syscall.EIO)
 			a.Caps.Void(in, false)
 			in.MarkStale(^wire.MaskFile)
 			if in.IsDir() {
@@ -194,33 +193,14 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 	cl.Awaits = [4]*inode.Inode{}
 }
 
-// Lost reports a change that a call has seen succeed, and that the file system does not have. The next
-// fsync of what it has changed fails.
-func (a *Applier) Lost(o *op.Op, req *wire.Request, path string, cause error) {
-	for _, ino := range [...]wire.Ino{req.Ino, req.NewDir, req.GivenIno} {
-		mark := o.Mark()
-		if in := a.Inodes.LockBy(o, a.Inodes.Directory, ino); in != nil {
-			in.Fail(cause)
-			a.Caps.Void(in, false)
-		}
-		o.Unlock(mark)
-	}
-	a.Caps.Losses.FailSync(cause)
-	a.Caps.Losses.Add(loss.Loss{Path: path, What: req.Op.String(), UID: req.UID}, nil, cause)
-	a.Env.Log.Error().Err(cause).Stringer("op", req.Op).Str("file", path).Msg("a change is lost")
-}
-
-// PathOf returns the last known path of what a request names.
-func (a *Applier) PathOf(req *wire.Request) string {
-	return path.Join(a.Inodes.Directory(req.Ino).Path(), req.Name)
-}
-
 // Settled notes that a request is durable, has failed, or belongs to an evicted session.
 func (a *Applier) Settled(o *op.Op, cl *request.Call, errno uint32) {
 	a.ran(o, cl, errno)
 	if errno != 0 && cl.Reply != nil { // an asynchronous or replayed request
-		a.Lost(o, cl.Req, a.PathOf(cl.Req), fmt.Errorf("%w: the rank refused the change (%s)", syscall.EIO, syscall.Errno(errno).Error()))
+		cause := fmt.Errorf("%w: the rank refused the change (%s)", syscall.EIO, syscall.Errno(errno).Error())
+		a.Lost(o, a.Describe(cl), loss.Entry{Path: a.PathOf(cl.Req), Cause: cause, FailsSyncs: true})
 	}
+	a.confirm(cl)
 	if session.MakesFile(cl.Req.Op) {
 		a.Inodes.Visit(o, cl.Req.GivenIno, func(in *inode.Inode) {
 			if in.Changes.EndCreation(&cl.Call) {

@@ -13,6 +13,7 @@ type change struct {
 	intent     op.Intent
 	follows    author.Order // the last change before the call was made
 	order      author.Order // 0: the program has no answer yet
+	spared     bool
 }
 
 func changes(code wire.Op) bool {
@@ -48,10 +49,25 @@ func (cl *Call) Author() (author.Author, author.Order) { return cl.change.intent
 
 // NoteReached records that a change is durable. It may lack an answer.
 func (cl *Call) NoteReached() {
-	if cl.change.attributed {
-		cl.sender.Env.Reached.Note(cl.change.intent.By, cl.change.follows)
+	switch reached := &cl.sender.Env.Reached; {
+	case cl.Removes():
+		reached.NoteRemoval(cl.change.intent.By, cl.change.follows)
+	case cl.change.attributed:
+		reached.Note(cl.change.intent.By, cl.change.follows)
 	}
 }
+
+// Removes reports whether a change may have deleted, truncated or replaced a file.
+func (cl *Call) Removes() bool { return cl.change.intent.Removes() && !cl.change.spared }
+
+// Spared records that a rename has found its new name free.
+func (cl *Call) Spared() { cl.change.spared = true }
+
+// Repeats makes a call of a reclaim count as the change that it repeats.
+func (cl *Call) Repeats(original *Call) { cl.change = original.change }
+
+// ByProgram reports whether the call is a change that a program has made.
+func (cl *Call) ByProgram() bool { return cl.change.attributed }
 
 // refused fails an unanswered change that is not admitted. The caps that it would have released go alone.
 func (cl *Call) refused(to *session.Session) bool {

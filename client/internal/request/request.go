@@ -59,6 +59,9 @@ type Call struct {
 	// SavedUnlock makes a successor process unlock, until there is a reply.
 	SavedUnlock *mountstate.Lock
 
+	// Unconfirmed tells a successor process of an early reply, until the change is durable.
+	Unconfirmed *mountstate.Unconfirmed
+
 	change   change
 	sender   *Sender
 	hops     int

@@ -179,7 +179,7 @@ func (v *View) rootByID(o *op.Op, ref wire.SnapRef) (*node, error) {
 
 // Remove deletes one. A successor process goes by its id, since the name may be gone or used again.
 func (v *View) Remove(o *op.Op, snapDir wire.Ino, name string) error {
-	o.Destroying(wire.Time{})
+	o.Removing(wire.Time{})
 	if o.At(mountstate.Deleting) {
 		_, err := v.change(o, wire.OpSnapDelete, wire.SnapRequest{Dir: o.Progress.Ino, ID: wire.SnapID(o.Progress.Tid)})
 		return err

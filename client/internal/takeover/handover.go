@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/reply"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
 	"github.com/capstan-fs/capstan/clustermap"
@@ -35,10 +36,9 @@ type Mount struct {
 	Files     *fileio.Files
 	Locks     *filelock.Locks
 	Namespace *namespace.Namespace
+	Replies   *reply.Applier
 	// DropStale begins to drop the kernel's pages of a file if they may hide stores or be outdated.
 	DropStale func(*inode.Inode)
-	// Lost reports a change that a program has seen succeed.
-	Lost func(o *op.Op, r *wire.Request, cause error)
 }
 
 // Prepare does the slow part of a handover while requests are still served: it lets the kernel's names
@@ -71,10 +71,14 @@ func (m *Mount) awaitNames(ctx context.Context, until int64) error {
 }
 
 func (m *Mount) sync(ctx context.Context) error {
-	if err := m.Files.Sync(ctx); ctx.Err() == nil {
+	switch err := m.Files.Flush(ctx); {
+	case ctx.Err() != nil:
+		return ErrUnflushed
+	case errors.Is(err, fileio.ErrLostInFlush): // the successor gets the ledger
+		return nil
+	default:
 		return err
 	}
-	return ErrUnflushed
 }
 
 func (m *Mount) resumable() error {

@@ -1,18 +1,12 @@
 package takeover
 
 import (
-	"errors"
-
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/inode"
-	"github.com/capstan-fs/capstan/client/internal/loss"
-	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
-
-var errCrashed = errors.New("the previous mount process died")
 
 // restoreInodes leaves each inode as an eviction would: without caps, and with the last known attributes.
 func (r *Resumption) restoreInodes() {
@@ -88,23 +82,6 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 	return unflushed
 }
 
-// reportLosses makes fsync and close fail where changes died with the predecessor. If the session is
-// lost too, so may be any change that the rank had not made durable.
-func (r *Resumption) reportLosses(evicted bool) {
-	for in := range r.Inodes.All {
-		switch saved := in.Saved; {
-		case saved == nil:
-		case saved.Unsynced:
-			in.Fail(op.ErrLost)
-			r.Caps.Losses.Add(loss.Loss{Path: in.Path(), What: loss.Data}, in, errCrashed)
-			r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", in.Path()).
-				Msg("unsynced changes died with the previous mount process: fsync and close report EIO")
-		case evicted && (saved.Dirty || in.IsDir() && in.Referenced() && !r.state.Clean):
-			in.Fail(op.ErrLost)
-		}
-	}
-}
-
 // restoreHolders leaves out the files that were closed under a version that knows no holders.
 func (r *Resumption) restoreHolders() {
 	r.Env.Holders.MirrorIn(r.state)
@@ -128,36 +105,4 @@ func (r *Resumption) restoreLocks() (unlocks []*mountstate.Lock) {
 		}
 	}
 	return unlocks
-}
-
-// nameLosses finds the paths of the losses that a crashed process has left, which kept no names.
-func (r *Resumption) nameLosses(o *op.Op) {
-	listed := map[*inode.Inode]bool{}
-	for _, in := range r.Caps.Losses.Files() {
-		for dir := in.Parent(); dir != nil && !in.IsRoot() && !listed[dir]; in, dir = dir, dir.Parent() {
-			listed[dir], o.Op, o.Ino = true, "name losses", dir.Ino
-			if err := r.nameEntries(o, dir); err != nil {
-				r.Env.Log.Warn().Err(err).Stringer("dir", dir.Ino).Msg("list a directory for the names of lost files")
-			}
-		}
-	}
-	r.Caps.Losses.Locate(errCrashed)
-}
-
-// nameEntries gives the cached entries of dir their names.
-func (r *Resumption) nameEntries(o *op.Op, dir *inode.Inode) error {
-	h := r.Files.NewHandle(dir, fileio.Mode{})
-	defer dir.Unref()
-	for cookie := uint64(0); ; {
-		rows, end, err := r.Namespace.Rows(o, h, cookie)
-		for _, row := range rows {
-			if in := r.Inodes.Get(row.Ino); in != nil && in.Location() == (inode.Location{Parent: dir.Ino}) {
-				in.Locate(dir.Ino, row.Name)
-			}
-			cookie = row.Cookie
-		}
-		if end || err != nil {
-			return err
-		}
-	}
 }

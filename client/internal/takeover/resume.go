@@ -29,6 +29,7 @@ type Resumption struct {
 	inFlight     []*mountstate.Progress
 	inherited    []mountstate.Message
 	open, mapped []wire.Ino
+	unnamed      []unnamedLoss
 }
 
 // resumedRank is what has arrived from a rank over the present link.
@@ -157,9 +158,7 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	})
 	r.settleRequests()
 	unflushed := r.restoreMappings()
-	r.reportLosses(evicted)
-	r.Env.Stops.MirrorIn(r.state)
-	if err := r.settleInherited(o); err != nil {
+	if err := r.recordLosses(o, evicted); err != nil {
 		return err
 	}
 	r.state.Clean, r.Env.State, r.Sessions.Resumer = false, r.state, nil
@@ -199,8 +198,7 @@ func (r *Resumption) End(ctx context.Context) (err error) {
 	o := r.Env.BeginExclusive(&op.Caller{Cancel: ctx.Done()})
 	defer o.End()
 	r.Sessions.Closing = true
-	r.reportLosses(false)
-	if err := r.settleInherited(o); err != nil {
+	if err := r.recordLosses(o, false); err != nil {
 		return err
 	}
 	closed := func(m wire.Message) bool { return m.WireType() == wire.TSessionClosed }

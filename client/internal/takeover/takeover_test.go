@@ -2,6 +2,7 @@ package takeover_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"syscall"
@@ -114,9 +115,14 @@ func TestSuccessorReportsWhatDiedWithItsPredecessor(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w, state := ct.Unconnected(t), newState(t)
 			c.file.Ino, c.file.Lookups, c.file.Mode = 7, 1, syscall.S_IFREG
+			c.file.Nlink = 1
 			state.Inodes.Add(c.file)
 			h := resume(w, state, nil, wire.SessionResumed{Known: c.known})
-			ct.Equal(w, fmt.Sprintf("%+v", c), h.TakeError(), c.want)
+			w.Env.Exclusively(func(o *op.Op) {
+				if err := h.FsyncError(o); !errors.Is(err, c.want) {
+					t.Errorf("%+v: fsync returns %v", c, err)
+				}
+			})
 			if c.known {
 				w.Noted()
 			} else {

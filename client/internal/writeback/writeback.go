@@ -26,7 +26,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
-	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
@@ -45,7 +44,6 @@ type Writer struct {
 	Caps     *capability.Manager
 	Inline   *inline.Cache
 	Ahead    *readahead.Cache
-	Losses   *loss.Log
 	Files    *inode.Set // that have a buffer
 	Budget   buffer.Budget
 
@@ -216,7 +214,7 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 		w.Env.Reached.Note(f.by, f.at)
 		in.Cap.NoteProgress()
 	} else {
-		w.Losses.Writes(in, in.Path(), uint64(n), err)
+		in.LoseWrites(uint64(n), err, in.Writers()...)
 		if err == syscall.ENOSPC {
 			w.full.Store(true)
 		}

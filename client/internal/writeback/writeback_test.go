@@ -10,7 +10,6 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/inode"
-	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
@@ -46,7 +45,7 @@ func TestRefusedFlightIsKeptUntilItBlocksSomebody(t *testing.T) {
 	store.Use(nil)
 	osd := &fullOSD{Granter: store.Granter}
 	store.Use(osd)
-	w := &Writer{Env: env, Sessions: sessions, Store: store, Caps: &capability.Manager{}, Losses: &loss.Log{Env: env},
+	w := &Writer{Env: env, Sessions: sessions, Store: store, Caps: &capability.Manager{},
 		Files: inodes.NewSet()}
 	in := inodes.Ensure(7)
 	in.Layout, in.Attr.Nlink, in.Attr.Size = wire.PlainLayout(0, 4<<20), 1, 4

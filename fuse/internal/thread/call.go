@@ -62,10 +62,15 @@ func Call(thread uint32) string {
 
 // Chowns tells chown(-1, -1) from a write that clears set-id bits. Both arrive as a SETATTR of nothing. The
 // safe answer is false, which changes nothing.
-func Chowns(thread uint32) bool {
+func Chowns(thread uint32) bool { return waitsIn(thread, chowns) }
+
+// SyncsFileSystem reports whether a thread waits in syncfs(2). The safe answer is false.
+func SyncsFileSystem(thread uint32) bool { return waitsIn(thread, []int{unix.SYS_SYNCFS}) }
+
+func waitsIn(thread uint32, calls []int) bool {
 	for range 100 {
 		if line, running := readCall(thread); !running {
-			return isCall(line, chowns)
+			return isCall(line, calls)
 		}
 		time.Sleep(100 * time.Microsecond) // it has yet to sleep for the reply
 	}

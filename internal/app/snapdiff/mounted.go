@@ -60,10 +60,12 @@ func (m mounted) prepareLive(snapshot mounted) error {
 	if ours != theirs && theirErr == nil {
 		return errors.Join(fmt.Errorf("%q is not in a snapshot, nor in the live tree of the same cluster", m.root.Name()), err)
 	}
-	if _, err := m.Getxattr(".", userxattr.Sync); !errors.Is(err, syscall.ENODATA) { // an older mount has no counter either
-		return err
+	for _, name := range []string{userxattr.Flush, userxattr.Sync} { // version 0.6.0 has only the second
+		if _, err := m.Getxattr(".", name); !errors.Is(err, syscall.ENODATA) {
+			return err
+		}
 	}
-	return nil
+	return nil // an older mount has no counter either
 }
 
 // open falls back on a walk by components, which takes paths of any length and names them in errors.

@@ -192,6 +192,7 @@ var Defs = []Def{
 	d("mount_local_locks_total", Counter, "mount", "File locks and unlocks that the mount has granted without a rank."),
 	d("mount_revokes_open", Gauge, "mount", "Revokes in progress."),
 	d("mount_caps_valid_seconds", Gauge, "mount", "Session validity left; negative when expired."),
+	d("mount_pending_losses", Gauge, "mount", "Entries of `capstan lost` that make a sync fail."),
 	d("mount_sessions_total", Counter, "mount", "Sessions opened; rises after an eviction."),
 }
 

@@ -108,7 +108,7 @@ type Inode struct {
 	Pool, ObjectSize, TruncSeq uint32
 	Errno                      uint32 // of the last loss; 0: EIO
 
-	ErrorReported bool
+	ErrorReported bool // by a call; from version 0.7.0 always set, since the Loss records that
 	Unsynced      bool // the process holds changes that cannot be recovered from the OSDs
 	Dirty         bool // the rank may not know Size
 	Cached        bool // the kernel may have pages
@@ -127,7 +127,7 @@ type File struct {
 
 	Read, Write, Append, Direct bool
 	Name                        Name   // at the open
-	Opener                      uint32 // the thread; padding before version 0.6.0
+	Opener                      uint32 // the thread or its process; padding before version 0.6.0
 }
 
 // Lock is a granted file lock or, with the type wire.LockUnlock, an unlock without a reply.
@@ -149,7 +149,7 @@ type Holder struct {
 	Lost                 bool // the program may change nothing
 }
 
-// Stop is a program that has lost a change, and so may not destroy older files.
+// Stop is a program that has lost a change, as version 0.6.0 records it. A successor turns it into a Loss.
 type Stop struct {
 	File                 wire.Ino  // whose close reports the loss, and ends the stop; 0: none
 	At                   wire.Time // files that were made before it are protected

@@ -30,6 +30,9 @@ const (
 	holdersAt     = headerBytes / 8 * 7
 	stopsAt       = holdersAt + 4
 	piecesAt      = stopsAt + 4
+	lossesAt      = piecesAt + 4
+	writersAt     = lossesAt + 4
+	unconfirmedAt = writersAt + 4
 	// The file is sparse. After the header's, it has one region for each table.
 	regions     = 7
 	regionBytes = 1 << 40
@@ -39,6 +42,10 @@ const (
 	stopsStart = regionBytes / 4
 	// Below those lie the pieces of messages.
 	piecesStart = regionBytes / 8
+	// Each further table has half the room of the one above it.
+	lossesStart      = regionBytes / 16
+	writersStart     = regionBytes / 32
+	unconfirmedStart = regionBytes / 64
 )
 
 // State is the state of one mount.
@@ -57,13 +64,14 @@ type State struct {
 	// WatchedNames lies after the other regions. Only a mount with the option inotify uses it.
 	WatchedNames Table[WatchedName]
 	Holders      Table[Holder]
-	Stops        Table[Stop]
+	Stops        Table[Stop] // only a process of version 0.6.0 adds to it
 	Messages     Messages
+	Losses       Table[Loss]
+	Writers      Table[Writer]
+	Unconfirmed  Table[Unconfirmed]
 
-	holderChunks *uint32
-	stopChunks   *uint32
-	pieceChunks  *uint32
-	fd           int
+	header []byte
+	fd     int
 }
 
 // New returns an empty state.
@@ -111,8 +119,12 @@ func mapHeader(fd int) (*State, error) {
 		return nil, fmt.Errorf("map the mount's state: %w", err)
 	}
 	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), InSnapshots: (*InSnapshots)(unsafe.Pointer(&b[inSnapshotsAt])),
-		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), holderChunks: (*uint32)(unsafe.Pointer(&b[holdersAt])),
-		stopChunks: (*uint32)(unsafe.Pointer(&b[stopsAt])), pieceChunks: (*uint32)(unsafe.Pointer(&b[piecesAt])), fd: fd}, nil
+		Inotify: (*Inotify)(unsafe.Pointer(&b[inotifyAt])), header: b, fd: fd}, nil
+}
+
+// regionAt returns a region whose chunks are counted at an offset of the header.
+func (s *State) regionAt(start int64, countAt int) region {
+	return region{fd: s.fd, start: start, count: (*uint32)(unsafe.Pointer(&s.header[countAt]))}
 }
 
 // LiveRoot is the directory of the live tree at or above the mount's root.
@@ -126,9 +138,12 @@ func (s *State) Load() {
 		t.load(region{fd: s.fd, start: int64(i+1) * regionBytes, count: &s.Chunks[i]})
 	}
 	s.WatchedNames.load(region{fd: s.fd, start: (regions + 1) * regionBytes, count: &s.Inotify.Chunks})
-	s.Holders.load(region{fd: s.fd, start: holdersStart, count: s.holderChunks})
-	s.Stops.load(region{fd: s.fd, start: stopsStart, count: s.stopChunks})
-	s.Messages.pieces.load(region{fd: s.fd, start: piecesStart, count: s.pieceChunks})
+	s.Holders.load(s.regionAt(holdersStart, holdersAt))
+	s.Stops.load(s.regionAt(stopsStart, stopsAt))
+	s.Messages.pieces.load(s.regionAt(piecesStart, piecesAt))
+	s.Losses.load(s.regionAt(lossesStart, lossesAt))
+	s.Writers.load(s.regionAt(writersStart, writersAt))
+	s.Unconfirmed.load(s.regionAt(unconfirmedStart, unconfirmedAt))
 }
 
 // FD returns the descriptor to pass to a successor.

@@ -108,6 +108,10 @@ func TestLayoutIsFrozen(t *testing.T) {
 	if size := reflect.TypeFor[Piece]().Size(); size != 264 {
 		t.Errorf("a piece of a message has %d bytes: raise Version", size)
 	}
+	sizes = [...]uintptr{reflect.TypeFor[Loss]().Size(), reflect.TypeFor[Writer]().Size(), reflect.TypeFor[Unconfirmed]().Size()}
+	if sizes != [...]uintptr{816, 24, 312} {
+		t.Errorf("the records of losses, writers and unconfirmed requests have %d bytes: raise Version", sizes)
+	}
 	digests := map[int]string{1: "b54bc68577dd2e1d"}
 	if got := fmt.Sprintf("%.8x", sha256.Sum256([]byte(layout))); got != digests[Version] {
 		t.Errorf("the layout has digest %s: raise Version, and convert the released ones in Load", got)

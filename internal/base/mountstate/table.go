@@ -76,17 +76,23 @@ func (t *Table[T]) Remove(record *T) {
 
 // All lists the records.
 func (t *Table[T]) All() (records []*T) {
+	t.Each(func(record *T) { records = append(records, record) })
+	return records
+}
+
+// Each visits the records. No cell is used anew meanwhile, so visit may read fields that never change even if
+// their owner removes the record.
+func (t *Table[T]) Each(visit func(*T)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, chunk := range t.region.chunks {
 		cells := cellsOf[T](chunk)
 		for i := range cells {
 			if cells[i].used.Load() != 0 {
-				records = append(records, &cells[i].record)
+				visit(&cells[i].record)
 			}
 		}
 	}
-	return records
 }
 
 // Clear deletes all records and frees their memory.

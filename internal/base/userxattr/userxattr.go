@@ -6,12 +6,15 @@ import "time"
 
 // The names. docs/reference/vxattrs.md describes them.
 const (
-	// Sync, of any inode, reads as "1" once all earlier changes through the mount are durable.
+	// Sync, of any inode, reads as "1" once all earlier changes through the mount are durable. It fails if
+	// the reader has lost changes.
 	Sync = "ceph.mount.sync"
+	// Flush is Sync that does not fail for earlier losses.
+	Flush = "ceph.mount.flush"
 	// Lost, of a directory, is the JSON of what the mount has lost of the caller's changes below it.
 	Lost = "ceph.mount.lost"
-	// Accept, of any live inode, lets the reading program destroy older files again after it has lost
-	// changes. It reads as 1.
+	// Accept, of any live inode, ends the errors that the reading program gets after it has lost changes. It
+	// reads as 1.
 	Accept = "ceph.mount.accept"
 	// AcceptAll is Accept for all programs of the reading user, or for an administrator those of all users.
 	AcceptAll = "ceph.mount.accept_all"

@@ -140,7 +140,7 @@ func (n *node) stopMount(ctx context.Context, r *record, m *mountutils.MountInfo
 		err = json.Unmarshal(answer, &process)
 	}
 	if err == nil {
-		_, err = admin.Call(ctx, socket, "sync", nil)
+		err = localmount.Flush(ctx, socket)
 	}
 	if err != nil {
 		return fmt.Errorf("volume %s stays mounted until its data is written: %w", r.id, err)

@@ -17,6 +17,11 @@ import (
 // A control socket answers only the user who runs the mount, and is not there in a container. Everybody else
 // asks through the mount itself.
 
+// LossAdvice follows the error of a sync after a loss.
+const LossAdvice = "`capstan lost` lists the losses, and `capstan lost --accept` ends this error"
+
+var errNotSynced = fmt.Errorf("%w: some changes are not durable yet, or were lost; %s", unix.EIO, LossAdvice)
+
 // Synced is the result of Sync.
 type Synced struct {
 	Mountpoint string  `json:"mountpoint"`
@@ -49,7 +54,7 @@ func ReadJSON[T any](path, xattr string) (value T, _ error) {
 func (m *Info) syncThrough(path string) (json.RawMessage, error) {
 	began := time.Now()
 	if _, err := ReadJSON[int](path, userxattr.Sync); errors.Is(err, unix.EIO) {
-		return nil, fmt.Errorf("%w: some changes are not durable yet, or were lost; see `capstan lost`", err)
+		return nil, errNotSynced
 	} else if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package localmount
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -99,15 +100,33 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = unix.Syncfs(int(f.Fd()))
+	kernelErr := unix.Syncfs(int(f.Fd()))
 	_ = f.Close()
-	if err != nil {
-		return nil, fmt.Errorf("syncfs %s: %w", path, err)
+	if kernelErr != nil && !errors.Is(kernelErr, unix.EIO) { // after EIO, the mount can tell more
+		return nil, fmt.Errorf("syncfs %s: %w", path, kernelErr)
 	}
-	if !m.HasControlSocket() {
-		return m.syncThrough(path)
+	var result json.RawMessage
+	if m.HasControlSocket() {
+		result, err = admin.Call(ctx, ControlSocket(m.Dev), "sync", nil)
+	} else {
+		result, err = m.syncThrough(path)
 	}
-	return admin.Call(ctx, ControlSocket(m.Dev), "sync", nil)
+	if err == nil && kernelErr != nil {
+		return nil, errNotSynced
+	}
+	return result, err
+}
+
+// SyncRequest is the optional argument of the control command "sync". Mounts before version 0.7.0 ignore it.
+type SyncRequest struct {
+	FlushOnly bool `json:"flush_only"` // earlier losses are no error
+}
+
+// Flush makes the changes of the mount with a control socket durable. Unlike Sync, it does not fail for earlier
+// losses, which must not block an unmount.
+func Flush(ctx context.Context, socket string) error {
+	_, err := admin.Call(ctx, socket, "sync", SyncRequest{FlushOnly: true})
+	return err
 }
 
 // ControlSocketOf is the control socket of the mount that path lies on.

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
 const (
@@ -60,7 +58,7 @@ func flush(ctx context.Context, socket string, buffered int64) error {
 	for {
 		round, cancel := context.WithTimeout(ctx, flushLimit)
 		deadline, _ := round.Deadline()
-		_, err := admin.Call(round, socket, "sync", nil)
+		err := Flush(round, socket)
 		cancel()
 		var status mountStatus
 		if err == nil || time.Now().Before(deadline) || Ask(ctx, socket, "status", &status) != nil || status.Data.Buffered >= buffered {

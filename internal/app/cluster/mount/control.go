@@ -1,8 +1,10 @@
 package mount
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -30,15 +32,8 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 		return nil, err
 	}
 	reg, started := admin.NewRegistry(), time.Now()
-	reg.Register("sync", func(json.RawMessage) (any, error) {
-		began := time.Now()
-		ctx, cancel := context.WithTimeout(context.Background(), localmount.SyncTimeout)
-		defer cancel()
-		if err := m.client.Sync(ctx); err != nil {
-			return nil, fmt.Errorf("%s: %w", m.Point, err)
-		}
-		return localmount.Synced{Mountpoint: m.Point, Millis: float64(time.Since(began).Microseconds()) / 1000}, nil
-	})
+	reg.Register("sync", m.sync)
+	reg.Register("accept", func(json.RawMessage) (any, error) { return m.client.AcceptLosses(), nil })
 	reg.Register("status", func(json.RawMessage) (any, error) {
 		om, fm := m.mons.OSDMap(), m.mons.FSMap()
 		return statusReply{
@@ -63,6 +58,30 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
 	return admin.Serve(localmount.ControlSocket(m.dev), reg)
+}
+
+// sync serves the control command of that name.
+func (m *Mounted) sync(args json.RawMessage) (any, error) {
+	var request localmount.SyncRequest
+	if bytes.HasPrefix(args, []byte("{")) { // `capstan daemon` sends a list of words
+		if err := json.Unmarshal(args, &request); err != nil {
+			return nil, err
+		}
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), localmount.SyncTimeout)
+	defer cancel()
+	sync := m.client.Sync
+	if request.FlushOnly {
+		sync = m.client.Flush
+	}
+	switch err := sync(ctx); {
+	case errors.Is(err, client.ErrUnaccepted):
+		return nil, fmt.Errorf("%s: %w; %s", m.Point, err, localmount.LossAdvice)
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", m.Point, err)
+	}
+	return localmount.Synced{Mountpoint: m.Point, Millis: float64(time.Since(began).Microseconds()) / 1000}, nil
 }
 
 // statusReply answers the control command "status".

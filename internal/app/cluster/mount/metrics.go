@@ -47,6 +47,7 @@ func mountMetrics(cl *client.Client, server *fuse.Server) metrics.Source {
 		k.Count("mount_local_locks_total", m.LocalLocks)
 		k.Put("mount_revokes_open", float64(m.Revoking))
 		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
+		k.Put("mount_pending_losses", float64(m.PendingLosses))
 		k.Count("mount_sessions_total", m.Lives)
 		report.ObjecterMetrics(k, &m.Objects)
 	}

@@ -1,0 +1,81 @@
+package loss
+
+import (
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func (l *Ledger) noteUnreported() { l.anyUnreported.Store(len(l.unreported)+len(l.merged) > 0) }
+
+// AnyUnreported reports whether Unreported may return an error.
+func (l *Ledger) AnyUnreported() bool { return l.anyUnreported.Load() }
+
+// Unreported returns the cause if an inode has suffered a loss that no fsync has reported. A merged record
+// counts for every inode that was born before it, for as long as it fails syncs.
+func (l *Ledger) Unreported(ino wire.Ino, born wire.Time) error {
+	if !l.AnyUnreported() {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if records := l.unreported[ino]; len(records) > 0 {
+		return records[len(records)-1].failure()
+	}
+	for _, r := range l.merged {
+		if born.Before(r.Before) && !r.toldToUser() {
+			return r.failure()
+		}
+	}
+	return nil
+}
+
+// Fsynced records that an fsync of an inode has failed for a caller.
+func (l *Ledger) Fsynced(ino wire.Ino, caller author.Author) {
+	l.endUnreported(ino, func(r *record) bool {
+		r.ToldUser = r.ToldUser || !r.Merged && r.isOwn(caller)
+		return true
+	})
+}
+
+// Closed reports whether the close of a handle must fail that was opened for writing after a loss. Only the
+// first such close does.
+func (l *Ledger) Closed(ino wire.Ino) (fails bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range l.unreported[ino] {
+		fails = fails || !r.ToldCloser
+		r.ToldCloser = true
+	}
+	return fails
+}
+
+// Emptied records that a file was truncated to nothing, so that it lacks none of its earlier data any more.
+func (l *Ledger) Emptied(ino wire.Ino) {
+	l.endUnreported(ino, func(r *record) bool { return r.what() == Data || r.what() == Attrs })
+}
+
+func (l *Ledger) endUnreported(ino wire.Ino, match func(*record) bool) {
+	if !l.AnyUnreported() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var left []*record
+	for _, r := range l.unreported[ino] {
+		if !match(r) {
+			left = append(left, r)
+			continue
+		}
+		for i, other := range r.Unreported {
+			if other == ino {
+				r.Unreported[i] = 0
+			}
+		}
+	}
+	if len(left) > 0 {
+		l.unreported[ino] = left
+	} else {
+		delete(l.unreported, ino)
+	}
+	l.noteUnreported()
+}

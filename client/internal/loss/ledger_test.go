@@ -1,0 +1,164 @@
+package loss
+
+import (
+	"errors"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+var (
+	older, lossTime = wire.Time{Sec: 1}, wire.Time{Sec: 2}
+	admin           = Asker{Admin: true}
+)
+
+func newLedger() *Ledger {
+	return &Ledger{Log: zerolog.Nop(), Wall: func() wire.Time { return lossTime }}
+}
+
+func user(uid uint32) Asker { return Asker{Author: author.Author{UID: uid}} }
+
+// loseData records a loss as a crash does.
+func loseData(l *Ledger, ino wire.Ino, by author.Author) {
+	n := l.Add(Entry{What: Data, Ino: ino, Path: "/f", Cause: ErrLost, By: []author.Author{by}, FailsFsync: [3]wire.Ino{ino}, FailsSyncs: true})
+	l.Stop(n, 0, &author.Processes{}, nil)
+}
+
+// startSession returns a process of user 1 in a session of its own, and the function that ends it.
+func startSession(t *testing.T) (_ author.Author, end func()) {
+	t.Helper()
+	cmd := exec.Command("cat")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	input, err := cmd.StdinPipe()
+	if err = errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	return author.Author{UID: 1, Thread: uint32(cmd.Process.Pid)}.WithSession(), func() {
+		if err := errors.Join(input.Close(), cmd.Wait()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func expectSync(t *testing.T, what string, err error, fails bool) {
+	t.Helper()
+	if (errors.Is(err, ErrUnaccepted) && errors.Is(err, ErrLost)) != fails {
+		t.Errorf("%s: %v; want a failure: %v", what, err, fails)
+	}
+}
+
+func TestSyncFailsUntilTheUserIsToldAndTheSessionHasEnded(t *testing.T) {
+	loser, end := startSession(t)
+	l := newLedger()
+	loseData(l, 7, loser)
+	expectSync(t, "another user", l.Vouch(user(2), true), false)
+	expectSync(t, "sudo in that session", l.Vouch(Asker{Author: author.Author{UID: 2, Session: loser.Session}}, false), true)
+	expectSync(t, "a user of a volume", l.Vouch(user(author.AnyUser), false), true)
+	expectSync(t, "root", l.Vouch(admin, true), true)
+	expectSync(t, "root, while the session lives", l.Vouch(admin, true), true)
+	if !l.Protects(older, loser) || l.Protects(lossTime, loser) {
+		t.Error("the author must be kept from older files, and only from those")
+	}
+	end()
+	expectSync(t, "root, after the session", l.Vouch(admin, true), false)
+	expectSync(t, "the user, who does not look at the result", l.Vouch(user(1), false), true)
+	expectSync(t, "the user, who has not been told", l.Vouch(user(1), true), true)
+	expectSync(t, "the user again", l.Vouch(user(1), true), false)
+	if l.AnyStop() || l.Pending() != 0 || l.Unreported(7, older) == nil {
+		t.Errorf("stop %v, pending %d, fsync %v; want only the fsync to fail", l.AnyStop(), l.Pending(), l.Unreported(7, older))
+	}
+}
+
+func TestAcceptanceEndsEveryEffectButTheListing(t *testing.T) {
+	loser, end := startSession(t)
+	defer end()
+	l := newLedger()
+	loseData(l, 7, loser)
+	l.Fsynced(7, loser)
+	expectSync(t, "after an fsync", l.Vouch(user(1), true), true)
+	loseData(l, 8, loser)
+	if others, own := l.AcceptAll(user(2)), l.AcceptAll(user(1)); others != 0 || own != 2 {
+		t.Errorf("another user accepts %d losses, and their user %d", others, own)
+	}
+	expectSync(t, "after the acceptance", l.Vouch(admin, true), false)
+	if report := l.Report(admin, nil); l.AnyStop() || l.AnyUnreported() || len(report.Losses) != 2 {
+		t.Errorf("stop %v, fsync %v, report %+v", l.AnyStop(), l.AnyUnreported(), report)
+	}
+}
+
+func TestEachInodeOfALossFailsOneFsync(t *testing.T) {
+	l := newLedger()
+	l.Add(Entry{What: "rename", Cause: syscall.ENOSPC, FailsFsync: [3]wire.Ino{1, 1, 2}})
+	l.Emptied(2)
+	l.Fsynced(1, author.Author{})
+	if from, file := l.Unreported(1, older), l.Unreported(2, older); from != nil || !errors.Is(file, syscall.ENOSPC) {
+		t.Errorf("after the directory's fsync, its next returns %v and the file's %v", from, file)
+	}
+	loseData(l, 3, author.Author{})
+	l.Emptied(3)
+	if err := l.Unreported(3, older); err != nil {
+		t.Errorf("a file that was emptied still lacks data: %v", err)
+	}
+}
+
+func TestASuccessorHasTheLedgerAndTheStopsOfRelease060(t *testing.T) {
+	state, err := mountstate.New()
+	if err != nil {
+		t.Fatal(err)
+	}
+	first, loser, stopped := newLedger(), author.Author{UID: 1, Session: 5}, author.Author{UID: 2, Session: 6}
+	first.MirrorIn(state)
+	loseData(first, 7, loser)
+	first.From(0)
+	first.Add(Entry{What: Data, Path: "/" + strings.Repeat("x", 4000), Cause: syscall.EDQUOT, FailsFsync: [3]wire.Ino{8}})
+	state.Stops.Add(mountstate.Stop{UID: stopped.UID, Session: stopped.Session, At: lossTime})
+
+	next := newLedger()
+	next.MirrorIn(state)
+	expectSync(t, "the successor's sync", next.Vouch(user(1), true), true)
+	if !errors.Is(next.Unreported(7, older), ErrLost) || !errors.Is(next.Unreported(8, older), syscall.EDQUOT) {
+		t.Errorf("the fsyncs return %v and %v", next.Unreported(7, older), next.Unreported(8, older))
+	}
+	if !next.Protects(older, loser) || !next.Protects(older, stopped) || len(state.Stops.All()) > 0 {
+		t.Error("a stop is missing, or would be taken over twice")
+	}
+	if events, _ := next.From(0); len(events) != 1 || !strings.HasSuffix(events[0].Path, "x...") {
+		t.Errorf("the successor announces %+v, want only the second loss", events)
+	}
+}
+
+func TestAFullLedgerForgetsNoEffect(t *testing.T) {
+	l := newLedger()
+	const total = 2 * maxRecords
+	authorOf := func(i wire.Ino) author.Author { return author.Author{UID: 1, Session: uint32(1 + i%(2*maxMerged))} }
+	for ino := wire.Ino(1); ino <= total; ino++ {
+		loseData(l, ino, authorOf(ino))
+	}
+	report := l.Report(admin, nil)
+	if len(l.records) > maxRecords || uint64(len(report.Losses))+report.Omitted != total {
+		t.Errorf("%d records, %d listed and %d omitted", len(l.records), len(report.Losses), report.Omitted)
+	}
+	l.Fsynced(1, authorOf(1))
+	for _, ino := range []wire.Ino{2, maxMerged + 7, total} {
+		if l.Unreported(ino, older) == nil || !l.Protects(older, authorOf(ino)) {
+			t.Errorf("the loss of inode %d has no effect any more", ino)
+		}
+	}
+	if l.Unreported(total+1, lossTime) != nil || l.Protects(older, author.Author{UID: 2, Session: 1}) {
+		t.Error("a newer file or another user suffers")
+	}
+	l.AcceptAll(user(1))
+	for ino := wire.Ino(1); ino <= maxRecords/2; ino++ {
+		l.Add(Entry{What: Locks, Ino: ino, Cause: ErrLost})
+	}
+	if l.AnyStop() || l.AnyUnreported() || l.Pending() != 0 {
+		t.Error("the accepted losses have come back")
+	}
+}

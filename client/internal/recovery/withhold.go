@@ -1,0 +1,79 @@
+package recovery
+
+import (
+	"fmt"
+
+	"github.com/capstan-fs/capstan/client/internal/delegation"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A lost change may be the only copy of a file, and any program may have relied on it: a script may leave the
+// copying to sudo, to another session or to a worker. So after the first lost change, a reclaim withholds every
+// deletion, truncation and replacement of an older file. That alone stops nobody.
+
+var errWithheld = fmt.Errorf("%w: an earlier change is lost, so the older file was kept", op.ErrLost)
+
+// births has the stranded changes that have made an inode.
+func (r *reclaim) births() map[wire.Ino]*strandedChange {
+	births := map[wire.Ino]*strandedChange{}
+	for _, ch := range r.changes {
+		if req := ch.call.Req; ch.acknowledged && (delegation.MakesInode(req.Op) || req.Op == wire.OpTmpfile) {
+			births[req.GivenIno] = ch
+		}
+	}
+	return births
+}
+
+// victim returns the file that a removal destroys, or 0 if that is not known.
+func (ch *strandedChange) victim() wire.Ino {
+	switch req := ch.call.Req; {
+	case req.Op == wire.OpSetattr:
+		return req.Ino
+	case req.Op == wire.OpUnlink:
+		return req.GivenIno
+	case ch.inodes[3] != nil:
+		return ch.inodes[3].Ino
+	}
+	return 0
+}
+
+func (ch *strandedChange) resizes() bool {
+	return ch.call.Req.Op == wire.OpSetattr && ch.call.Req.Set&wire.SetSize != 0
+}
+
+// mustWithhold reports whether a change may destroy the original of something that is lost.
+func (r *reclaim) mustWithhold(ch *strandedChange, births map[wire.Ino]*strandedChange) bool {
+	if ch.resizes() && r.lostSizes[ch.victim()] { // it would cut the file that has stayed
+		return true
+	}
+	if _, at := ch.call.Author(); r.firstLoss == 0 || at < r.firstLoss || !ch.call.Removes() {
+		return false
+	}
+	if birth := births[ch.victim()]; birth != nil && ch.victim() != 0 {
+		_, born := birth.call.Author()
+		return born < r.firstLoss
+	}
+	return true
+}
+
+// onlyDeletes reports whether nothing is missing if the change is withheld, and a name merely comes back.
+func (ch *strandedChange) onlyDeletes() bool {
+	return ch.call.Req.Op == wire.OpUnlink || ch.call.Req.Op == wire.OpRmdir
+}
+
+// withhold gives up a change. After a deletion, only a later change that needs the name is refused. After a
+// replacement or truncation the file has its old content, so the program's later changes go too: one of them
+// may be a marker that announces the new content. So do anybody's writes after a truncation, or the file would
+// mix two versions.
+func (r *reclaim) withhold(ch *strandedChange) {
+	r.noteAbsent(ch)
+	ch.withheld = true
+	r.anyWithheld = true
+	if !ch.onlyDeletes() {
+		r.cut(ch.call.Author())
+	}
+	if f := r.files[r.Inodes.Get(ch.victim())]; f != nil && ch.resizes() {
+		r.lose(f)
+	}
+}

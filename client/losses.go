@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// ErrUnaccepted is the error of a Sync after a loss. It also wraps the cause, such as ErrLost.
+var ErrUnaccepted = loss.ErrUnaccepted
+
+// owner stands for the user who runs the client. All of its losses concern that user.
+func owner() loss.Asker {
+	return loss.Asker{Author: author.Author{UID: uint32(os.Geteuid())}, Admin: true}
+}
+
+func askerOf(o *op.Op) loss.Asker { return o.Asker(permission.Administers(o)) }
+
+// Flush makes everything durable that this client has. It fails for what could not be written, but not for
+// earlier losses.
+func (c *Client) Flush(ctx context.Context) error { return c.files.Flush(ctx) }
+
+// Sync is Flush that also fails for earlier losses. A client without a mount reports each loss once. On a
+// mount, the error lasts until the loss is accepted or its author's session has ended.
+func (c *Client) Sync(ctx context.Context) error {
+	err := c.files.Flush(ctx)
+	if ctx.Err() != nil && err != nil {
+		return err
+	}
+	if lost := c.env.Losses.Vouch(owner(), true); lost != nil {
+		return lost
+	}
+	return err
+}
+
+// Vouch follows a Flush for one of a mount's users. It fails if that user has lost changes. With tell, the
+// caller will see the error, so that the losses count as reported.
+func (c *Client) Vouch(k *Caller, tell bool) error {
+	if !c.env.Losses.Any() {
+		return nil
+	}
+	o := c.env.Begin(k)
+	asker := askerOf(o)
+	o.End()
+	return c.env.Losses.Vouch(asker, tell)
+}
+
+// Losses lists what this client has lost, and on a mount also what the earlier processes have.
+func (c *Client) Losses() LossReport { return c.env.Losses.Report(owner(), c.env.Holders.Stopped()) }
+
+// AcceptLosses ends the errors that lost changes cause, for all users, and counts those losses.
+func (c *Client) AcceptLosses() int {
+	count := c.env.Losses.AcceptAll(owner())
+	if count > 0 {
+		c.env.Log.Info().Int("losses", count).Msg("all losses are accepted")
+	}
+	return count
+}
+
+// acceptLosses accepts the losses of the caller's program, or with all those that concern the caller.
+func (c *Client) acceptLosses(o *op.Op, all bool) {
+	var count int
+	if all {
+		count = c.env.Losses.AcceptAll(askerOf(o))
+	} else {
+		count = c.env.Losses.Accept(o.Intent().By)
+	}
+	if count > 0 {
+		c.env.Log.Info().Uint32("uid", o.UID).Uint32("pid", o.PID).Bool("all", all).Int("losses", count).Msg("losses are accepted")
+	}
+}
+
+// lossesBelow encodes as many of the latest as fit an xattr.
+func (c *Client) lossesBelow(o *op.Op, dir *inode.Inode) ([]byte, error) {
+	asker := askerOf(o)
+	var report LossReport
+	o.Unlocked(func() { report = c.env.Losses.Report(asker, c.env.Holders.Stopped()) })
+	report = report.Below(dir.Path())
+	for {
+		text, err := json.Marshal(report)
+		if err != nil || len(text) <= wire.MaxXattrValue {
+			return text, err
+		}
+		report = report.Latest(max(len(report.Losses), len(report.Stopped)) * 3 / 4)
+	}
+}

@@ -1,0 +1,72 @@
+package integration
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+const ioError = "Input/output error"
+
+// userShell is a shell of an ordinary user in a session of its own. It has capstan on its path.
+func userShell(t *testing.T, dir, uid string) func(line, want string) {
+	harness.Need(t, "setpriv")
+	shell := startInterpreter(t, dir, "setsid", "setpriv", "--reuid", uid, "--regid", uid, "--clear-groups", "bash")
+	shell(`capstan() { `+programForUsers(t)+` "$@"; }`, "ok")
+	return shell
+}
+
+// A crash costs the buffered data of closed files, so no call of their author fails by itself.
+func TestNoSyncVouchesForLostData(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart,allow_other", "--dirty-expire", "1m")}
+	must(t, os.Chmod(s.mnt, 0o777))
+	author, stranger := userShell(t, s.mnt, "2001"), userShell(t, s.mnt, "2002")
+	author("seq 9999 >original && echo old >state && capstan sync .", "ok")
+	author("for name in read replacing moved emptied; do cat original >$name; done; exec 8>open && echo data >&8", "ok")
+	s.crash(t)
+
+	stranger("capstan sync . && sync -f . && cat read && capstan lost .", "no loss of yours")
+	s.takeOver(t)
+	forgetInodes(t, s.mnt)
+	s.crash(t)
+	for range 2 {
+		author("capstan sync .", "capstan lost")
+		author("sync -f .", ioError)
+		author("sync -f original", ioError)
+		author("rm original", ioError)
+		author("echo 1 >new && mv replacing new", ioError)
+	}
+	author("mv moved elsewhere", "ok")
+	author("sync read", ioError)
+	author("sync read .", "ok")
+	author("/bin/true && perl -MIO::Handle -e 'IO::Handle->new_from_fd(8, q(w))->sync or die $!'", ioError) // after a child's close
+	author("capstan lost .", "Stopped: the processes of user 2001 in session")
+
+	restarted := userShell(t, s.mnt, "2001")
+	restarted("echo whole >emptied && mv emptied state && capstan lost --accept .", "/replacing")
+	author("capstan sync . && mv replacing new && rm original", "ok")
+	c.Must("sync", s.mnt)
+}
+
+// forgetInodes makes the mount drop what no program has open.
+func forgetInodes(t *testing.T, mnt string) {
+	startInterpreter(t, "/", "bash")("mount --internal-only -o remount "+mnt, "ok")
+}
+
+func TestUnmountListsTheLossesThatNobodyHasAccepted(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
+	must(t, os.WriteFile(s.mnt+"/warm", []byte(strings.Repeat("x", 1<<16)), 0o644))
+	c.Must("sync", s.mnt)
+	must(t, os.WriteFile(s.mnt+"/lost", []byte(strings.Repeat("x", 1<<16)), 0o644))
+	s.crash(t)
+	saysEventually(t, c, []string{s.mnt + "/lost"}, "lost", s.mnt)
+	saysEventually(t, c, []string{"capstan_mount_pending_losses"}, "daemon", s.mnt, "metrics")
+	out, err := c.Run("umount", s.mnt)
+	if _, statErr := os.Stat(s.mnt + "/warm"); err == nil || !strings.Contains(out, s.mnt+"/lost") || statErr == nil {
+		t.Errorf("umount prints %q and ends with %v; a stat on the mount then returns %v", out, err, statErr)
+	}
+}

@@ -1,0 +1,109 @@
+package livesim
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// In these tests the first lost change is that of cutOff. It is another program's, and may have been a copy.
+
+func (u *user) rmdir(name string) error { return u.inDir("rmdir", name, u.Rmdir) }
+
+func (o outage) fsyncDir(name string) error {
+	dir, err := o.away.open(name, syscall.O_RDONLY)
+	o.must(err)
+	return errors.Join(dir.fsync(), dir.close())
+}
+
+func TestReturnWithholdsDeletionsAfterAnybodysLoss(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		o.must(errors.Join(o.away.mkdir("d/sub"), o.away.writeFile("d/sub/f", []byte("old")), o.away.sync()))
+		o.cutOff()
+		o.must(errors.Join(o.away.remove("d/a"), o.away.remove("d/sub/f"), o.away.rmdir("d/sub")))
+		o.must(errors.Join(o.away.writeFile("d/temporary", nil), o.away.remove("d/temporary"), o.away.rename("d/b", "d/moved"),
+			o.away.writeFile("d/later", []byte("new"))))
+		o.evict()
+		o.comeBack("unlink /d/a", "unlink /d/sub/f", "rmdir /d/sub")
+		for name, want := range map[string][]byte{"d/a": []byte("old"), "d/sub/f": []byte("old"), "d/temporary": nil,
+			"d/moved": []byte("old"), "d/later": []byte("new")} {
+			o.peer.expect(name, want)
+			o.away.expect(name, want)
+		}
+		for _, l := range o.away.Losses().Losses {
+			if l.FailsSync != (l.Path == "/contested") {
+				o.Errorf("a sync fails for %+v: %v", l, l.FailsSync)
+			}
+		}
+		o.expectLost("the directory's fsync", o.fsyncDir("d"))
+		o.must(errors.Join(o.fsyncDir("d"), o.away.remove("d/a")))
+	})
+}
+
+func TestWithheldReplacementOrTruncationLeavesAPrefix(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		o.must(errors.Join(o.away.writeFile("d/f", large("old")), o.away.sync()))
+		time.Sleep(50 * time.Millisecond)
+		o.cutOff()
+		o.must(errors.Join(o.away.writeFile("d/new", []byte("new")), o.away.rename("d/new", "d/a")))
+		o.must(errors.Join(o.away.as(2).writeFile("d/other", nil), o.away.as(2).rename("d/other", "d/b"), o.away.as(2).mkdir("d/done")))
+		o.must(o.away.as(3).on("d/f", func(k *client.Caller, ino wire.Ino) error {
+			_, err := o.away.Setattr(k, ino, client.SetAttr{Set: wire.SetSize})
+			return err
+		}))
+		o.evict()
+		o.comeBack("rename /d/new", "rename /d/other", "mkdir /d/done", "setattr /d/f")
+		o.peer.expect("d/a", []byte("old"))
+		o.peer.expect("d/new", []byte("new"))
+		o.peer.expect("d/f", large("old"))
+		o.expectLost("a deletion by the program whose marker is lost", o.away.as(2).remove("d/c"))
+		o.must(o.away.remove("d/c"))
+	})
+}
+
+func TestWaitingRemovalsFailAfterAnybodysLoss(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		for _, name := range []string{"deleted", "emptied", "moved"} {
+			o.must(errors.Join(o.peer.writeFile(name, []byte("old")), o.peer.sync()))
+		}
+		open := o.mustOpen(o.away.as(3), "emptied")
+		o.cutOff()
+		deleted, emptied, moved := make(chan error, 1), make(chan error, 1), make(chan error, 1)
+		go func() { deleted <- o.away.as(2).remove("deleted") }()
+		go func() { emptied <- open.setattr(client.SetAttr{Set: wire.SetSize}) }()
+		go func() { moved <- o.away.as(4).rename("moved", "free") }()
+		o.evict()
+		o.comeBack()
+		o.expectLost("the deletion", <-deleted)
+		o.expectLost("the truncation", <-emptied)
+		o.must(<-moved)
+		for _, name := range []string{"deleted", "emptied", "free"} {
+			o.peer.expect(name, []byte("old"))
+		}
+		o.must(o.away.as(2).remove("deleted"))
+	})
+}
+
+// The deletion is durable before the outage, and the copy is only buffered.
+func TestCopyIsRestoredAfterALostLockIfItsOriginalIsDeleted(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		locked, copied, later := o.mustOpen(o.away, "lock"), o.mustOpen(o.away, "copy"), o.mustOpen(o.away, "later")
+		o.must(locked.flock(wire.LockWrite, false))
+		o.must(errors.Join(copied.write([]byte("old"), 0), o.away.remove("d/a"), later.write([]byte("late"), 0), o.away.mkdir("made")))
+		time.Sleep(50 * time.Millisecond)
+		o.cutOff()
+		o.evict()
+		o.must(o.mustOpen(o.peer, "lock").flock(wire.LockWrite, false))
+		o.comeBack("locks /lock", "data /later")
+		o.peer.expect("d/a", nil)
+		o.peer.expect("copy", []byte("old"))
+		o.peer.expect("later", []byte{})
+	})
+}
