@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/anishathalye/porcupine"
 	"golang.org/x/sys/unix"
 )
 
@@ -90,13 +91,60 @@ func nameIndex(p string) int {
 	return 0
 }
 
-// nameStep lists the states e may lead to.
+// The kernel looks the two names of a rename up one after the other, and can answer from these
+// lookups alone. If another host moves the file from the first name to the second in between, no
+// server can prevent two results:
 //
-// A rename or exchange that succeeded may have changed nothing although both names exist: the
-// kernel looks them up one after the other, and when another host moves the file from the
-// first to the second in between, it finds one inode under both names and returns success
-// without asking the file system (POSIX: names of one file are left alone). No server can
-// prevent that.
+//   - A plain rename or an exchange finds one inode under both names, and succeeds without effect.
+//   - RENAME_NOREPLACE fails with EEXIST, although the two names never existed at the same time.
+
+// nameState is what the model of nameHistory knows.
+type nameState struct {
+	names
+	foundSource [raceWorkers]bool // the worker's rename is between its two lookups
+}
+
+// lookupOfSource is the Op of the first half of a refused RENAME_NOREPLACE.
+const lookupOfSource = "lookup-of-source"
+
+func (e *Event) refusedToReplace() bool {
+	return e.Op == "rename" && e.Flags == unix.RENAME_NOREPLACE && e.Errno == syscall.EEXIST
+}
+
+// firstHalf returns what must precede e within its call, or nil if e is atomic.
+func (e *Event) firstHalf() *Event {
+	if !e.refusedToReplace() {
+		return nil
+	}
+	lookup := *e
+	lookup.Op = lookupOfSource
+	return &lookup
+}
+
+// nameModel allows EEXIST if the source existed at one moment of the call, and the target then or later.
+func nameModel() porcupine.Model {
+	return model(nameState{}, func(s nameState, e *Event) (next []nameState) {
+		switch {
+		case e.Op == lookupOfSource:
+			if s.names[nameIndex(e.P)] != "" {
+				s.foundSource[e.Worker] = true
+				next = append(next, s)
+			}
+		case e.refusedToReplace():
+			if s.foundSource[e.Worker] && s.names[nameIndex(e.Q)] != "" {
+				s.foundSource[e.Worker] = false
+				next = append(next, s)
+			}
+		default:
+			for _, n := range nameStep(s.names, e) {
+				next = append(next, nameState{n, s.foundSource})
+			}
+		}
+		return next
+	})
+}
+
+// nameStep lists the states that an atomic call may lead to.
 func nameStep(s names, e *Event) []names {
 	a, b := nameIndex(e.P), nameIndex(e.Q)
 	ok, next := nameServed(s, e, a, b)
@@ -162,7 +210,7 @@ func nameHistory(t *T) {
 		}
 		all := t.race(programs)
 		t.trace = t.trace[:0]
-		t.judge(model(names{}, nameStep), all, nil)
+		t.judge(nameModel(), all, nil)
 	})
 }
 

@@ -102,26 +102,39 @@ func (t *T) blame(all []Event, why string, guilty ...int) {
 	t.failf("%s", why)
 }
 
+// operations returns the events that pass use, which may be nil, and their indexes. The input of an
+// operation is that index, or -1 for the first half of an event.
+func operations(all []Event, use func(*Event) bool) (hist []porcupine.Operation, index []int) {
+	add := func(i int, e *Event) {
+		hist = append(hist, porcupine.Operation{ClientId: e.Worker, Input: i, Output: e, Call: e.Call, Return: e.Ret})
+	}
+	for i := range all {
+		if use != nil && !use(&all[i]) {
+			continue
+		}
+		if first := all[i].firstHalf(); first != nil {
+			add(-1, first)
+		}
+		add(i, &all[i])
+		index = append(index, i)
+	}
+	return hist, index
+}
+
 // judge checks a history against a model; in and out take an event apart for it.
 func (t *T) judge(m porcupine.Model, all []Event, use func(*Event) bool) {
-	var hist []porcupine.Operation
-	var index []int
-	for i := range all {
-		if use == nil || use(&all[i]) {
-			hist = append(hist, porcupine.Operation{ClientId: all[i].Worker, Input: i, Output: &all[i], Call: all[i].Call, Return: all[i].Ret})
-			index = append(index, i)
-		}
-	}
+	hist, index := operations(all, use)
 	res, info := porcupine.CheckOperationsVerbose(m, hist, decideTime)
 	switch res {
 	case porcupine.Unknown:
 		t.unsure++
 	case porcupine.Illegal:
 		// The longest explanation anybody can give, and the first call it leaves out.
-		explained := map[int]bool{}
+		explained, longest := map[int]bool{}, 0
 		for _, part := range info.PartialLinearizationsOperations() {
 			for _, p := range part {
-				if len(p) > len(explained) {
+				if len(p) > longest {
+					longest = len(p)
 					clear(explained)
 					for _, o := range p {
 						explained[o.Input.(int)] = true
