@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
@@ -43,4 +44,26 @@ func TestLocksThatAMountGrantsItselfAreExact(t *testing.T) {
 		must(t, setOFDLock(rival, unix.F_WRLCK, 0))
 		expectErrno(t, "the held byte after a "+name, setOFDLock(rival, unix.F_RDLCK, 5), syscall.EAGAIN)
 	}
+}
+
+// The mount declares its locks to the next rank while the request waits.
+func TestWaitingDowngradeKeepsItsExclusiveBytes(t *testing.T) {
+	c := harness.Up(t, oneOSD)
+	mnt, other := c.Mount(), c.Mount()
+	owner, rival := openWith(t, mnt+"/f", ""), openWith(t, other+"/f", "")
+	must(t, errors.Join(setOFDLock(owner, unix.F_WRLCK, 7), setOFDLock(rival, unix.F_WRLCK, 6)))
+	granted := make(chan error, 1)
+	go func() {
+		granted <- unix.FcntlFlock(owner.Fd(), unix.F_OFD_SETLKW, &unix.Flock_t{Type: unix.F_RDLCK, Start: 5, Len: 3})
+	}()
+	testkit.Await(t, "the request waits", func() bool {
+		_, waiting := fileLocks(t, c, other+"/f")
+		return len(waiting) == 1
+	})
+	c.Restart("mds.a")
+	expectErrno(t, "the exclusive byte", setOFDLock(rival, unix.F_RDLCK, 7), syscall.EAGAIN)
+	must(t, setOFDLock(rival, unix.F_UNLCK, 6))
+	must(t, <-granted)
+	must(t, setOFDLock(rival, unix.F_RDLCK, 7))
+	expectErrno(t, "a new shared byte", setOFDLock(rival, unix.F_WRLCK, 5), syscall.EAGAIN)
 }

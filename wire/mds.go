@@ -731,6 +731,10 @@ type FileLock struct {
 	Ticket   uint64 // set by the rank on grants; by the client when it re-declares: of a waiter, its LockQueued's, 0 when that has not come
 	OFD      bool   `wire:"optional"`   // with Wait: the owner is an open file, whose waits make no deadlock
 	Job      string `wire:"optional,4"` // of the process, for people
+
+	// KeepExclusive, in a request for a shared range, leaves the owner's exclusive locks there as they
+	// are. The client converts them with a second request, which cannot be refused.
+	KeepExclusive bool `wire:"optional,7"`
 }
 
 // LockQueued tells a client that its OpSetlk has waited for a while, and the place of the waiter

@@ -62,6 +62,7 @@ func (t *Table) Resume(l wire.FileLock, client, req uint64) (ticket uint64, foun
 		w := &s.wait[i]
 		if w.Req == 0 && w.Owner == h.Owner && w.Type == h.Type && w.Start == h.Start && w.End == h.End {
 			w.Req, w.PID = req, h.PID
+			w.keepExclusive = h.keepExclusive
 			t.g.noteOFD(l, w.Owner)
 			return w.Ticket, true
 		}

@@ -37,8 +37,35 @@ func (s *space) covered(h *Held) bool {
 	return false
 }
 
+// joins reports whether h only makes one range of several that its owner holds. That adds no range.
+func (s *space) joins(h *Held) bool {
+	return s.covered(h) && s.held.first(h.Owner, h.Start, h.Start).End < h.End
+}
+
+// putAround grants h except where its owner has an exclusive lock.
+func (s *space) putAround(h Held) {
+	var exclusive []Held
+	for o := range s.held.from(h.Owner, h.Start) {
+		if o.Owner != h.Owner || o.Start > h.End {
+			break
+		}
+		if o.Type == wire.LockWrite {
+			exclusive = append(exclusive, *o)
+		}
+	}
+	h.keepExclusive = false
+	s.put(h)
+	for _, o := range exclusive {
+		s.put(o)
+	}
+}
+
 // put grants h: whatever its owner held there is replaced, neighbours of the same type melt.
 func (s *space) put(h Held) {
+	if h.keepExclusive {
+		s.putAround(h)
+		return
+	}
 	s.carve(h.Owner, h.Start, h.End)
 	for _, at := range [...]uint64{h.Start - 1, h.End + 1} {
 		o := s.held.first(h.Owner, at, at)

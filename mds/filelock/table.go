@@ -24,6 +24,8 @@ type Held struct {
 	Start, End uint64        // End is inclusive
 	Ticket     uint64
 	Job        string // of the process, for people
+
+	keepExclusive bool // of a request; see wire.FileLock
 }
 
 func (h Held) String() string {
@@ -120,7 +122,7 @@ func (t *Table) Waiting(flock bool) []Waiter { return t.space(flock).wait }
 func (t *Table) Lock(l wire.FileLock, client, req uint64) (out Outcome, ticket uint64, woken []Waiter) {
 	s := t.space(l.Flock)
 	h := heldOf(l, client)
-	if t.g.full(client) {
+	if t.g.full(client) && !s.joins(&h) {
 		return Full, 0, nil
 	}
 	if !s.stands() && s.free(&h, 0) && (!l.Wait || s.free(&h, len(s.wait)) || t.g.awaited(processOf(&h))) {
@@ -153,6 +155,8 @@ func heldOf(l wire.FileLock, client uint64) Held {
 	}
 	if l.Flock {
 		h.Start, h.End = 0, EOF
+	} else {
+		h.keepExclusive = l.KeepExclusive
 	}
 	return h
 }

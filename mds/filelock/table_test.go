@@ -412,3 +412,20 @@ func ticketOf(t *Table, req uint64) uint64 {
 	}
 	return 0
 }
+
+func TestSharedRequestMayKeepTheOwnersExclusiveBytes(t *testing.T) {
+	s, f := newStory(t)
+	around := lk(1, rd, 0, 9, true)
+	around.KeepExclusive = true
+	s.lock(f, 1, lk(1, wr, 4, 5, false), "granted")
+	s.lock(f, 1, lk(1, wr, 9, 12, false), "granted")
+	s.lock(f, 2, lk(1, wr, 0, 0, false), "granted")
+	s.lock(f, 1, around, "queued")
+	s.is(f, names(unlocked(f.Unlock(lk(1, 0, 0, 0, false), 2))), " +r4")
+	s.is(f, fmt.Sprint(f.Held(false)), "[c1/1 read 0-3 c1/1 write 4-5 c1/1 read 6-8 c1/1 write 9-12]")
+
+	s.g.limit = 4 // the second step must not fail
+	s.lock(f, 1, lk(1, rd, 10, 10, false), "full")
+	s.lock(f, 1, lk(1, rd, 0, 9, false), "granted")
+	s.is(f, fmt.Sprint(f.Held(false)), "[c1/1 read 0-9 c1/1 write 10-12]")
+}

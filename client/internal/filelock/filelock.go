@@ -33,7 +33,7 @@ type Locks struct {
 	coming map[*session.Session][]*move // changed by exclusive operations
 
 	mu          lock.Leaf
-	unlocks     map[wire.Ino][]*request.Call // unanswered, and nobody waits for them
+	unlocks     map[wire.Ino][]*request.Call // unanswered; see startRelease
 	parked      map[wire.Ino]bool            // among those files; see noteParkedUnlocks
 	delegations map[wire.Ino]delegation
 }
@@ -43,7 +43,7 @@ type Locks struct {
 func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 	l.Return(r.Ino, in)
 	cl := l.Requests.New(r)
-	var weakened []wire.FileLock
+	var weakened *heldlocks.Weakening
 	var version uint64
 	if in != nil {
 		weakened, version = in.Locks.Weaken(in.LockMirror(), r.Lock), in.Locks.Version()
@@ -51,18 +51,17 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 	cl.Asked = l.Env.Now()
 	cl.OnReply = func(in *inode.Inode) {
 		l.forget(cl)
-		lk := cl.Req.Lock
-		switch granted := cl.Reply.Errno == 0; {
-		case in != nil && granted:
-			lk.Ticket = cl.Reply.Lock.Ticket
-			if version == in.Locks.Version() { // no later unlock is on its way
+		lk, granted := cl.Req.Lock, cl.Reply.Errno == 0
+		if in != nil {
+			in.Locks.Settle(in.LockMirror(), weakened, !granted)
+		}
+		if in != nil && granted {
+			if version == in.Locks.Version() && !lk.KeepExclusive { // no later unlock is on its way
 				in.Holders.ConfirmRelease()
 			}
+			lk.Ticket = cl.Reply.Lock.Ticket
+			lk.KeepExclusive = false // the second step leaves at once
 			in.Locks.Grant(in.LockMirror(), lk)
-		case in != nil && !lk.Flock && version == in.Locks.Version():
-			for _, had := range weakened { // refused: the owner has what it had
-				in.Locks.Grant(in.LockMirror(), had)
-			}
 		}
 		if cl.Reply.LocksDelegated {
 			l.accept(cl.Req.Ino, in, delegation{from: cl.Session, ticket: cl.Reply.Lock.Ticket,
@@ -70,6 +69,7 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 		}
 		if lk = cl.Req.Lock; cl.Abandoned && cl.Reply.Errno == 0 && lk.Type != wire.LockUnlock {
 			lk.Type, lk.Wait = wire.LockUnlock, false
+			lk.KeepExclusive = false
 			l.Unlock(cl.Req.Ino, in, lk)
 		}
 	}
@@ -92,6 +92,10 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 	if l.setLocally(in, lk) {
 		return nil
 	}
+	if lk.Type == wire.LockRead && !lk.Flock && in.Locks.Covers(lk) {
+		lk.Wait = false // nobody can be in its way, and no signal may fail it once it is recorded
+	}
+	lk.KeepExclusive = in.Locks.NeedsTwoSteps(lk)
 	if lk.Wait && o.Progress != nil && o.Progress.Stage == mountstate.Locking {
 		lk.Ticket = 1 // any ticket tells the rank that a cancel must free the place that it has kept
 	}
@@ -103,6 +107,15 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 		if unlock := lk; l.Env.State != nil && !in.Locks.HasOwner(lk.Owner, lk.Flock) {
 			unlock.Type = wire.LockUnlock
 			cl.SavedUnlock = l.Env.State.Locks.Add(heldlocks.Record(in.Ino, &unlock))
+		}
+	}
+	var downgrade *request.Call
+	if record := cl.OnReply; lk.KeepExclusive {
+		cl.OnReply = func(named *inode.Inode) {
+			record(named)
+			if cl.Reply.Errno == 0 && !cl.Abandoned {
+				downgrade = l.downgrade(in, cl.Req)
+			}
 		}
 	}
 	l.Requests.Start(cl, in)
@@ -118,7 +131,23 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 			return op.ErrInterrupted
 		}
 	}
-	return l.Requests.Finish(o, cl)
+	if err := l.Requests.Finish(o, cl); err != nil || downgrade == nil {
+		return err
+	}
+	return l.Requests.Finish(o, downgrade)
+}
+
+// downgrade sends the second step of a request with KeepExclusive. Like the unlock of a close, it
+// precedes the answer to any later probe, so no program can tell that there were two steps.
+func (l *Locks) downgrade(in *inode.Inode, first *wire.Request) *request.Call {
+	lk := first.Lock
+	lk.Wait = false
+	lk.OFD = false
+	lk.Ticket = 0
+	lk.KeepExclusive = false
+	cl := l.NewCall(&wire.Request{Op: wire.OpSetlk, Ino: in.Ino, Lock: lk, UID: first.UID, GID: first.GID, PID: first.PID, Job: first.Job}, in)
+	l.startRelease(cl, in)
+	return cl
 }
 
 // cancel asks the rank to end a wait. Its reply decides: a grant that crosses the cancel stands.
@@ -178,6 +207,12 @@ func (l *Locks) Unlock(ino wire.Ino, in *inode.Inode, lk wire.FileLock) {
 	if in != nil {
 		cl.Req.UID = in.LockUID
 	}
+	l.startRelease(cl, in)
+}
+
+// startRelease sends a call that later requests and probes of its file must not overtake.
+func (l *Locks) startRelease(cl *request.Call, in *inode.Inode) {
+	ino := cl.Req.Ino
 	l.mu.Lock()
 	if l.unlocks == nil {
 		l.unlocks = map[wire.Ino][]*request.Call{}

@@ -124,3 +124,54 @@ func TestImporterHearsOfLocksUntilTheFileHasMoved(t *testing.T) {
 		ct.None[*wire.LocksComing](w)
 	})
 }
+
+// askShared asks for bytes 0 to 19, of which take has locked the first half.
+func (s scene) askShared() (*ct.Operation, *wire.Request) {
+	x := s.Go(s.h.Inode, func(o *op.Op) error {
+		return s.l.Set(o, s.h, wire.FileLock{Type: wire.LockRead, Owner: 5, End: 19})
+	})
+	return x, s.Asked(wire.OpSetlk)
+}
+
+// The rank would put the returned lock into its table, and then refuse the request.
+func TestDelegationIsReturnedWithoutADowngradeThatMayBeRefused(t *testing.T) {
+	run(t, func(w *ct.World, s scene) {
+		s.take()
+		x, r := s.askShared()
+		s.h.Inode.Run("", func(o *op.Op) { s.l.OnRecall(o, w.Root.At, &wire.LocksRecall{Ino: 7, Ticket: 3}) })
+		ct.Equal(w, "returned", ct.One[*wire.LocksReturn](w).Locks, []wire.FileLock{taken})
+		w.Refuse(r, syscall.EAGAIN)
+		x.Ends(syscall.EAGAIN)
+		ct.Equal(w, "refused", s.held(), []wire.FileLock{taken})
+	})
+}
+
+func TestDowngradeFollowsTheGrantOfTheOtherBytes(t *testing.T) {
+	run(t, func(w *ct.World, s scene) {
+		s.take()
+		x, r := s.askShared()
+		ct.Equal(w, "first step", r.Lock, wire.FileLock{Type: wire.LockRead, Owner: 5, End: 19, KeepExclusive: true})
+		w.Reply(r, wire.Reply{Lock: wire.FileLock{Ticket: 4}})
+		r = w.Asked(wire.OpSetlk)
+		ct.Equal(w, "second step", r.Lock, wire.FileLock{Type: wire.LockRead, Owner: 5, End: 19})
+		ct.Equal(w, "a write lock during the downgrade", s.h.Inode.Locks.HasWriteLock(), false)
+		x.Waits()
+		w.Reply(r, wire.Reply{Lock: wire.FileLock{Ticket: 5}})
+		x.Ends(nil)
+		ct.Equal(w, "granted", s.held(), []wire.FileLock{{Type: wire.LockRead, Owner: 5, End: 19, Ticket: 5}})
+	})
+}
+
+func TestRefusalRestoresALockWhateverOtherOwnersDid(t *testing.T) {
+	run(t, func(w *ct.World, s scene) {
+		s.take()
+		w.Alone(func(*op.Op) { s.l.UnlockOwner(s.h.Inode, 6, false) })
+		other := w.Asked(wire.OpSetlk)
+		x := s.set(wire.LockRead, false)
+		r := w.Asked(wire.OpSetlk)
+		w.Reply(other, wire.Reply{})
+		w.Refuse(r, syscall.ENOLCK)
+		x.Ends(syscall.ENOLCK)
+		ct.Equal(w, "refused", s.held(), []wire.FileLock{taken})
+	})
+}

@@ -7,6 +7,7 @@ package heldlocks
 import (
 	"cmp"
 	"iter"
+	"slices"
 
 	"github.com/google/btree"
 
@@ -20,6 +21,8 @@ type Set struct {
 	writes  int                  // write locks in tree
 	version uint64
 	visited uint64 // locks that searches have looked at, for tests
+
+	weakenings []*Weakening // one for each unanswered request that has weakened a lock
 }
 
 type held struct {
@@ -145,6 +148,7 @@ func (s *Set) Restore(m Mirror, record *mountstate.Lock) { s.apply(m, LockOf(rec
 // apply adds records before it removes any, so that a crash in between loses no lock.
 func (s *Set) apply(m Mirror, l wire.FileLock, record *mountstate.Lock) {
 	s.version++
+	s.weakenings = slices.DeleteFunc(s.weakenings, func(w *Weakening) bool { return w.concerns(l) })
 	l.Wait = false
 	var outdated []*held
 	added := make([]wire.FileLock, 0, 3)
@@ -206,30 +210,6 @@ func (s *Set) delete(h *held) {
 	}
 }
 
-// Weaken removes what the owner may lose by the request l before its reply arrives, and returns that.
-// A rank that dies meanwhile may have given it to another client, and both must not declare it. So an
-// unlock counts at once, as does the change of a write lock to a read lock. A flock that changes its
-// type is dropped, because its conversion is not atomic.
-func (s *Set) Weaken(m Mirror, l wire.FileLock) (lost []wire.FileLock) {
-	if l.Type == wire.LockWrite && !l.Flock {
-		return nil
-	}
-	for h := range s.touching(l) {
-		if part := h.FileLock; h.End >= l.Start && h.Start <= l.End && h.Type != l.Type {
-			part.Start, part.End = max(h.Start, l.Start), min(h.End, l.End)
-			lost = append(lost, part)
-		}
-	}
-	for _, part := range lost {
-		part.Type = l.Type
-		if l.Flock {
-			part.Type = wire.LockUnlock
-		}
-		s.Grant(m, part)
-	}
-	return lost
-}
-
 // Unmirror removes the records of all locks, and keeps the locks.
 func (s *Set) Unmirror(m Mirror) {
 	if s.tree == nil {
@@ -246,5 +226,6 @@ func (s *Set) Unmirror(m Mirror) {
 func (s *Set) Clear(m Mirror) {
 	s.Unmirror(m)
 	s.tree, s.writes = nil, 0
+	s.weakenings = nil
 	s.version++
 }

@@ -49,11 +49,15 @@ func TestSetAgreesWithATypeForEachByte(t *testing.T) {
 		l := ranged(wire.LockType(random.IntN(3)), start, min(size-1, start+random.Uint64N(8)))
 		l.Owner = random.Uint64N(owners)
 		before := slices.Collect(s.All())
-		lost := s.Weaken(m, l)
-		if random.IntN(4) == 0 { // refused
-			for _, h := range lost {
-				s.Grant(m, h)
-			}
+		had := model[l.Owner][l.Start : l.End+1]
+		covered := !slices.Contains(had, wire.LockUnlock)
+		twoSteps := l.Type == wire.LockRead && !covered && slices.Contains(had, wire.LockWrite)
+		if s.Covers(l) != covered || s.NeedsTwoSteps(l) != twoSteps {
+			t.Fatalf("%v over %v: covered %v, two steps %v", l, before, s.Covers(l), s.NeedsTwoSteps(l))
+		}
+		refused := random.IntN(4) == 0
+		s.Settle(m, s.Weaken(m, l), refused)
+		if refused {
 			want(t, s, m, before...)
 			continue
 		}
@@ -122,7 +126,7 @@ func TestChangesVisitOnlyTheLocksThatTheyTouch(t *testing.T) {
 		s.Grant(m, ranged(wire.LockWrite, uint64(2*i), uint64(2*i)))
 		s.HasOwner(2, false)
 	}
-	if lost := s.Weaken(m, ranged(wire.LockUnlock, 0, 1<<63-1)); len(lost) != n {
+	if lost := s.Weaken(m, ranged(wire.LockUnlock, 0, 1<<63-1)).lost; len(lost) != n {
 		t.Errorf("unlocking the file dropped %d of %d locks", len(lost), n)
 	}
 	want(t, s, m)
