@@ -2,12 +2,13 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # The releases that every later commit must stay compatible with, oldest first.
-releases=(0.1.0 0.2.0 0.3.0 0.4.0 0.5.0)
+releases=(0.1.0 0.2.0 0.3.0 0.4.0 0.5.0 0.6.0)
 declare -A commits=([0.1.0]=c03c92e0dca6eff0e96d62a32c37e3d4dd597fd4
   [0.2.0]=a594c16015e0a76238833dc59d5de9e3bb5d04b5
   [0.3.0]=eb5e9722dc854137323ad5a4344b95ff7b93de64
   [0.4.0]=7015e45ecb5b27b9cf6f5b23c5c8ecd7d272ce34
-  [0.5.0]=77f34b4ee8eea8930f7f52a2d9b96d5ce8a5ffbf)
+  [0.5.0]=77f34b4ee8eea8930f7f52a2d9b96d5ce8a5ffbf
+  [0.6.0]=80522ff95658f2e06d7551d87b623fb2db1de7bb)
 cache=${CAPSTAN_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/capstan}
 
 say() { echo "$(basename "$0"): $*" >&2; }

@@ -248,10 +248,10 @@ type poolStep struct {
 	reached        func(mon.PoolCoding) bool
 }
 
-// useWithReleasedMounts reads and overwrites a file through mounts of each release after each step. One of
+// useWithReleasedMounts reads and overwrites a file through released mounts after each step. One of
 // the mounts is older than the steps.
 func useWithReleasedMounts(t *testing.T, content []byte, steps ...poolStep) {
-	for _, version := range harness.Releases {
+	for _, version := range sampledReleases() {
 		t.Run(version, func(t *testing.T) {
 			old := harness.BinaryOf(t, version)
 			c := eagerCluster(t, 3, harness.OpenFor(version))

@@ -182,7 +182,7 @@ func TestAMirrorKeepsTheLinksOfAMovedFile(t *testing.T) {
 
 // Each mount has read the files before, and so knows their old pool and the origin of the clone.
 func TestReleasedMountsFollowAMigration(t *testing.T) {
-	for _, version := range harness.Releases {
+	for _, version := range sampledReleases() {
 		t.Run(version, func(t *testing.T) {
 			c := snapCluster(t, oneOSD, harness.OpenFor(version))
 			mnt := c.Mount()

@@ -10,8 +10,9 @@ import (
 
 // storedAudit is an audited directory with records on two ranks, as is possible since 0.5.0.
 type storedAudit struct {
-	t *testing.T
-	c *harness.Cluster
+	t       *testing.T
+	c       *harness.Cluster
+	version string
 }
 
 func (s *storedAudit) write(mnt string) {
@@ -19,6 +20,9 @@ func (s *storedAudit) write(mnt string) {
 	s.c.Must("audit", "on", mnt+"/audited")
 	must(s.t, setPin(mnt+"/audited/far", "1"))
 	sh(s.t, mnt+"/audited", "touch f far/g; chmod 600 f; sync f; rm far/g; sync far; mv f kept; sync .")
+	if releasedSince(s.version, "0.6.0") {
+		sh(s.t, mnt+"/audited", "echo data >kept; sync kept; truncate -s 0 kept; sync kept")
+	}
 }
 
 func (s *storedAudit) checkAndRemove(mnt string) {
@@ -29,8 +33,12 @@ func (s *storedAudit) checkAndRemove(mnt string) {
 	for _, l := range lines {
 		got = append(got, strings.TrimSpace(l.Action+" "+l.Path+" "+l.To+l.Detail))
 	}
-	want := []string{"audit /audited on", "chmod /audited/f 0600", "delete /audited/far/g", "rename /audited/f /audited/kept",
-		"delete /audited/kept"}
+	want := []string{"audit /audited on", "chmod /audited/f 0600", "delete /audited/far/g", "rename /audited/f /audited/kept"}
+	if releasedSince(s.version, "0.6.0") {
+		want = append(want, "truncate /audited/kept 0")
+		says(s.t, s.c, []string{"/audited"}, "audit", "ls")
+	}
+	want = append(want, "delete /audited/kept")
 	if !slices.Equal(got, want) || dropped != 0 {
 		s.t.Errorf("the audit records of both versions are %q with %d dropped, want %q", got, dropped, want)
 	}

@@ -47,6 +47,10 @@ var releasedCommands = []struct{ since, name, script string }{
 	{"0.5.0", "audit", `capstan audit on d; rm d/f; sync d; capstan audit show d/f | has 'delete*/d/f'; capstan audit off d`},
 	{"0.5.0", "watch", `exec 3< <(exec "$program" watch d); trap "kill $!" EXIT
 		grep -m1 watching <&3; touch d/new; grep -m1 'created.*d/new' <&3`},
+	{"0.6.0", "migrate", `capstan migrate d --pool cold; capstan find d --pool cold | has d/moved/big; seq 9000 | cmp - d/link`},
+	{"0.6.0", "audit-ls", `capstan audit on d; capstan audit ls | has audit-ls/d; capstan audit off d`},
+	{"0.6.0", "purge-empty-dirs", `mkdir d/moved/empty; capstan purge d/moved --unused 30d --empty-dirs --apply; test -d d/moved/empty`},
+	{"0.6.0", "quota-soft", `capstan quota set d --bytes 7GiB --soft-bytes 5GiB; capstan quota report d | has "5 GiB"`},
 }
 
 // A cron job or a container keeps the program of a release after its host's mount has been upgraded.
@@ -57,6 +61,9 @@ func TestReleasedCommandsWorkOnThisMount(t *testing.T) {
 			program := harness.BinaryOf(t, version)
 			c := harness.Up(t, harness.OpenFor(version), harness.Args("--osds", "1"))
 			mnt := c.Mount()
+			if releasedSince(version, "0.6.0") {
+				addPool(t, c, mnt, "cold", "size=1")
+			}
 			for _, command := range releasedCommands {
 				if !releasedSince(version, command.since) {
 					continue

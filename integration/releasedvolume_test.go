@@ -59,8 +59,11 @@ func openReleasedVolume(t *testing.T, version string) {
 		added = newAddedState(t, c, binary, osds)
 		parts = append(parts, added)
 	}
+	if releasedSince(version, "0.6.0") {
+		parts = append(parts, &storedMoves{t: t, c: c}, &storedSoftLimit{t: t, c: c})
+	}
 	if releasedSince(version, "0.5.0") {
-		parts = append(parts, &storedMonitorChanges{t: t, c: c}, &storedAudit{t: t, c: c})
+		parts = append(parts, &storedMonitorChanges{t: t, c: c}, &storedAudit{t: t, c: c, version: version})
 	}
 	if releasedSince(version, "0.4.0") {
 		parts = append(parts, &storedCompression{t: t, c: c}, &storedAdoptions{t: t, c: c}, &storedBucket{t: t, c: c, version: version})

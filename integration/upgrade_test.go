@@ -111,6 +111,15 @@ func snapshotBetweenReleases(t *testing.T, mounts hostPair, name string) {
 	}
 }
 
+// sampledReleases keeps the gate short in tests of one feature beside old mounts. It has the first release,
+// the first with snapshots and erasure coding, and the last. The long form has all.
+func sampledReleases() []string {
+	if long() {
+		return harness.Releases
+	}
+	return []string{"0.1.0", "0.3.0", harness.Releases[len(harness.Releases)-1]}
+}
+
 // releasedSince reports whether version is the release first, or a later one.
 func releasedSince(version, first string) bool {
 	return slices.Index(harness.Releases, version) >= slices.Index(harness.Releases, first)

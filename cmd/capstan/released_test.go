@@ -52,7 +52,7 @@ func commandNames(cmd *cobra.Command) []string {
 // Each file holds what publicNames returned at a release. The files never change.
 func TestReleasedNamesStay(t *testing.T) {
 	current := publicNames()
-	for _, version := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"} {
+	for _, version := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"} {
 		released, err := os.ReadFile("testdata/names-" + version + ".txt")
 		if err != nil {
 			t.Fatal(err)

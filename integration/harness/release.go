@@ -17,7 +17,7 @@ import (
 const noHistory = 3
 
 // Releases lists the released versions, oldest first.
-var Releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"}
+var Releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
 
 var buildReleases = sync.OnceValues(func() ([]string, error) {
 	if bins := os.Getenv("CAPSTAN_RELEASE_BIN"); bins != "" {

@@ -12,7 +12,7 @@ import (
 func TestRoutine(t *testing.T) {
 	needKubernetes(t)
 	runSteps(t, []step{
-		{"install the last release", installReleased},
+		{"install version 0.5.0", installReleased},
 		{"upgrade in place", watched(upgradeInPlace)},
 		{"add a node with other disks", watched(addNode)},
 		{"a dead disk costs one OSD", watched(loseDisk)},
