@@ -67,12 +67,16 @@ func TestNoNameIsTrustedWhileAnAbandonedChangeIsUnderWay(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * time.Second)
-		if ttl := w.tells(d, "a"); ttl != 0 {
+		told := make(chan time.Duration, 1)
+		go func() { told <- w.tells(d, "a") }() // only the rank knows whether the name is still there
+		synctest.Wait()
+		w.events = nil
+		w.play(t, "reply lookup ino=a caps=pAsLs")
+		if ttl := <-told; ttl != 0 {
 			t.Errorf("a is trusted for %v while its rename may be carried out", ttl)
 		}
-		w.events = nil
 		w.play(t, "reply rename")
-		w.play(t, "lookup l d b", "r3 lookup d/b")
+		w.play(t, "lookup l d b", "r4 lookup d/b")
 		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
 		w.play(t, "wait 3s")
 		if ttl := w.tells(d, "b"); ttl == 0 {

@@ -24,6 +24,8 @@ func (noKernel) Opened(*inode.Handle)                                           
 func (noKernel) Closed(*inode.Inode)                                            {}
 func (noKernel) Filling(*inode.Inode)                                           {}
 func (noKernel) WriteBack(*op.Op, *inode.Inode, extent.Range) error             { return nil }
+func (noKernel) NeedsHold(*op.Op, *wire.Request, *inode.Inode, string) bool     { return false }
+func (noKernel) Held(*op.Op, *request.Call)                                     {}
 func (noKernel) Trust(*op.Op, *inode.Inode, string, *inode.Inode, *inode.Entry) {}
 func (noKernel) Expire(*op.Op, *inode.Inode, func(string) bool)                 {}
 func (noKernel) ExpireLeased(*op.Op)                                            {}

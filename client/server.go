@@ -26,7 +26,7 @@ func (c *Client) Describe(k *Caller, ino wire.Ino) (Description, error) {
 	}
 	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (Description, error) {
 		err := in.AwaitTruncate(o)
-		if err == nil && !in.Knows(wire.MaskAll) {
+		if err == nil && !in.Shows(wire.MaskAll) {
 			err = c.requests.Fetch(o, in, wire.MaskAll)
 		}
 		d := Description{Attr: in.Attr, Ino: in.Ino, TimeSeq: in.TimeSeq}

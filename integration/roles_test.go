@@ -33,7 +33,8 @@ var messageRoles = []struct {
 	{"mon", wire.RoleClient, "MonSubscribe MonCommand RateReport"},
 	{"osd", wire.RoleClient, "OSDOp SpaceRequest OSDGoodbye"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
-		LockCancel LocksComing LockProbeAck LocksReturn LoanReturn SessionResume QuotaRelease AwaitingSafe UsageReport WatchUpdate`},
+		LockCancel LocksComing LockProbeAck LocksReturn LoanReturn SessionResume QuotaRelease AwaitingSafe UsageReport WatchUpdate
+		ChangeApplied`},
 	{"mds", wire.RoleDaemon, "QuotaNotice CountOwners PageFetch Page PageNotice"},
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},

@@ -98,6 +98,8 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 		r.caps.Revokes.OnBusy(s, m)
 	case *wire.LeaseAck:
 		r.leases.OnAck(s, m)
+	case *wire.ChangeApplied:
+		r.requests.OnChangeApplied(s, m.Tid)
 	case *wire.LockProbeAck:
 		r.locks.OnProbeAck(s, m.Seq)
 	case *wire.LocksReturn:

@@ -67,7 +67,8 @@ func (r *Rank) initDiagnostics() {
 	x.Waits = append(x.Waits, r.snaps.blockers, r.txns.Blockers, r.ops.Blockers, r.locks.Blockers, r.quotas.Blockers,
 		(*request.Request).DelegateBlockers,
 		func(q *request.Request) []waits.Blocker { return r.migrator.Blockers(q, x.Inode) })
-	x.Holders = append(x.Holders, r.snaps.cut.Holder, r.txns.Holder, func(o locker.Owner, _ string) []waits.Blocker { return r.ops.Holder(o) })
+	x.Holders = append(x.Holders, r.snaps.cut.Holder, r.requests.ChangeHolder, r.txns.Holder,
+		func(o locker.Owner, _ string) []waits.Blocker { return r.ops.Holder(o) })
 	r.explain = x
 }
 

@@ -337,6 +337,9 @@ const (
 	// evicted session. It fails with ESTALE if another client has changed or locked the inode since.
 	ReqReclaim
 	ReqPrefetch // lookup, readdir: nobody waits for it, so it fails with EBUSY rather than recall a delegation
+	// ReqHold asks the rank to keep the locks of a change of entries after the reply, until ChangeApplied.
+	// A rank below Level7 ignores it.
+	ReqHold
 )
 
 // Rename flags, as renameat2's.
@@ -452,7 +455,7 @@ type Reply struct {
 	Delegation *Delegation `wire:"optional"`
 	InlineMax  uint32      `wire:"optional"` // create, delegate: new files may be inline up to this size
 
-	Held bool `wire:"optional,3"` // getattr: Request.HoldUs is granted
+	Held bool `wire:"optional,3"` // Request.HoldUs or ReqHold is granted
 
 	Snap *SnapReply `wire:"optional,3"`
 

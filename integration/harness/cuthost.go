@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,6 +27,8 @@ type Host struct {
 	cut  chan struct{} // nil: the line is whole; closed by Heal
 	ends []io.Closer
 	mnts []string
+
+	delay atomic.Int64 // of what the daemons send
 }
 
 // NewHost makes one, or skips the test where no network namespace can be made.
@@ -123,7 +126,7 @@ func (h *Host) relay(l net.Listener, addr string) {
 				return
 			}
 			h.closeLater(out)
-			go h.carry(in, out)
+			go h.carry(in, delayed{out, &h.delay})
 			h.carry(out, in)
 		}()
 	}
@@ -147,6 +150,21 @@ func (h *Host) carry(to, from net.Conn) {
 		}
 	}
 }
+
+// delayed is a connection on which bytes arrive late.
+type delayed struct {
+	net.Conn
+	by *atomic.Int64
+}
+
+func (d delayed) Read(b []byte) (int, error) {
+	n, err := d.Conn.Read(b)
+	time.Sleep(time.Duration(d.by.Load()))
+	return n, err
+}
+
+// DelayAnswers makes the daemons' messages to the host late by d or more. The other direction stays fast.
+func (h *Host) DelayAnswers(d time.Duration) { h.delay.Store(int64(d)) }
 
 // whole waits until the line is.
 func (h *Host) whole() {

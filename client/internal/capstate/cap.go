@@ -31,6 +31,7 @@ type Cap struct {
 	region             *caps.Region
 
 	revoking    bool
+	forced      bool // see ForceRevoke
 	tapering    bool
 	progressed  bool // data was stored since the revoke began, or was last reported as busy
 	owed        bool // the rank waits for an update
@@ -99,10 +100,12 @@ func (c *Cap) Apply(m *wire.Cap, owe bool) (added caps.Bits, duty Duty) {
 	added = m.Pending &^ c.pending
 	c.granted, c.pending = m.Pending, m.Pending
 	c.owed = c.owed || owe
+	forced := c.forced
+	c.forced = false
 	switch {
 	case c.revoking:
 		return added, Defer
-	case c.Leaving() != 0:
+	case c.Leaving() != 0 || forced:
 		c.owed = true
 		return added, Revoke
 	case c.owed:
@@ -111,6 +114,10 @@ func (c *Cap) Apply(m *wire.Cap, owe bool) (added caps.Bits, duty Duty) {
 	c.Settle()
 	return added, duty
 }
+
+// ForceRevoke makes the next Apply ask for the steps of a revoke even if no bit leaves. It is for the
+// loss of a directory's Fx, which is kept apart.
+func (c *Cap) ForceRevoke() { c.forced = true }
 
 // Forget ends the cap. Only the fact that it was surrendered outlives it.
 func (c *Cap) Forget() { *c = Cap{surrendered: c.surrendered} }

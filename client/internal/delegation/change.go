@@ -17,10 +17,12 @@ func (m *Manager) Change(o *op.Op, r *wire.Request) (*request.Call, error) {
 	if cl, err := m.TryAsync(o, r); cl != nil || err != nil {
 		return cl, err
 	}
+	var entries []entry
 	if r.Op.ChangesEntries() {
 		if err := m.leave(o, r); err != nil {
 			return nil, err
 		}
+		entries = m.beginOwnChange(o, r)
 	}
 	dir := m.Inodes.Lock(o, r.Ino)
 	if dir != nil {
@@ -30,7 +32,9 @@ func (m *Manager) Change(o *op.Op, r *wire.Request) (*request.Call, error) {
 	if r.Op == wire.OpRename {
 		m.Kernel.Renaming(o, cl, dir, m.Inodes.Lock(o, r.NewDir))
 	}
-	return cl, m.Requests.Finish(o, cl)
+	err := m.Requests.Finish(o, cl)
+	m.endOwnChange(o, cl, entries)
+	return cl, err
 }
 
 // TryAsync returns nil if the rank must decide. Otherwise the client has made the early reply itself,
@@ -134,6 +138,7 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 	if r.Op == wire.OpRename {
 		m.Kernel.Renaming(o, cl, p.dir, cmp.Or(p.newDir, p.dir))
 	}
+	noteUnapplied(o, r, p)
 	m.apply(o, cl, p, now)
 	m.Replies.SaveOutcome(cl)
 	cl.Progress = nil // the kernel's request ends before the call does

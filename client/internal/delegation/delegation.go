@@ -2,7 +2,7 @@
 // it; see docs/internals/caps.md.
 //
 // A delegation is Fx on a directory. It is kept apart from the other bits, because no cache rests on
-// it: the client can give it up at any moment, in order with the requests that it has sent under it.
+// it: the client can stop using it at any moment, in order with the requests that it has sent under it.
 package delegation
 
 import (
@@ -32,6 +32,11 @@ const idleAfter = delegationstate.IdleAfter
 type Kernel interface {
 	VoidAttrs(o *op.Op, in *inode.Inode)
 	Renaming(o *op.Op, cl *request.Call, from, to *inode.Inode)
+	Expire(o *op.Op, dir *inode.Inode, pass func(name string) bool)
+	// NeedsHold reports whether the rank must hide a change of a name until the kernel has applied it.
+	NeedsHold(o *op.Op, r *wire.Request, dir *inode.Inode, name string) bool
+	// Held follows the reply that grants such a hold, and ends the hold in time.
+	Held(o *op.Op, cl *request.Call)
 }
 
 // Manager runs the changes of one client, asynchronously where it can.
@@ -120,6 +125,7 @@ func (m *Manager) take(dir *inode.Inode, layout wire.Layout, inlineMax uint32) {
 // End stops using a delegation. The next update or release tells the rank.
 func (m *Manager) End(dir *inode.Inode) {
 	if dir.Dir != nil && dir.Dir.Delegation.End() {
+		dir.Dir.Unapplied.Take()
 		m.Dirs.Remove(dir)
 	}
 }
@@ -134,6 +140,7 @@ func (m *Manager) lose(dir *inode.Inode) {
 func (m *Manager) giveBack(dir *inode.Inode) {
 	if dir.Delegated() {
 		m.lose(dir)
+		dir.Dir.Unapplied.Take()
 		m.Caps.Update(dir)
 	}
 }
@@ -157,6 +164,9 @@ func (m *Manager) Filter(dir *inode.Inode, c *wire.Cap) (stale bool) {
 	c.Pending &^= caps.FileExcl
 	if !shown && dir.Delegated() {
 		m.lose(dir)
+		if dir.Dir.Unapplied.Any() {
+			dir.Cap.ForceRevoke()
+		}
 	}
 	return shown && !dir.Delegated()
 }

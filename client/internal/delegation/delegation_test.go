@@ -23,7 +23,7 @@ type scene struct {
 // run gives the test an empty root.
 func run(t *testing.T, test func(*ct.World, scene)) {
 	ct.Run(t, func(w *ct.World) {
-		w.AddReplies()
+		w.AddFiles()
 		m := &delegation.Manager{Env: w.Env, Sessions: w.Sessions, Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps,
 			Replies: w.Replies, Quotas: ct.Nothing{}, Kernel: ct.Nothing{}, Dirs: w.Inodes.NewSet(), Enabled: true}
 		w.Replies.Delegated, w.Caps.Delegations = m.Granted, m

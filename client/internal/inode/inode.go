@@ -116,11 +116,13 @@ type Dir struct {
 	Moved      uint64 // request: replies to requests from before this change of ours are outdated
 	Regain     capstate.Regain
 	Delegation delegationstate.Dir
+	Unapplied  delegationstate.Unapplied
 	UsedAt     int64 // namespace: when a program last looked a name up, listed or changed it
 	Walk       prefetchstate.Walk
 	AskReadAt  int64 // dormant: the read delegation is not asked for before then
 
 	leaseRequests []string
+	own           map[string]ownChange // by name
 }
 
 // RequestLease makes a name that Fs covers stay under a lease, which the update that gives up Fs asks

@@ -33,6 +33,9 @@ func (in *Inode) Knows(mask wire.AttrMask) bool {
 	return mask&wire.MaskAll&^(in.fresh&capstate.Guarded(in.Cap.Issued())) == 0 && in.Usable()
 }
 
+// Shows is Knows for a stat, which must not miss a change of this client that others may see.
+func (in *Inode) Shows(mask wire.AttrMask) bool { return in.Knows(mask) && !in.HasOwnChanges() }
+
 // IsFresh reports whether the values of groups came with their present caps or later.
 func (in *Inode) IsFresh(groups wire.AttrMask) bool { return in.fresh&groups == groups }
 
@@ -75,7 +78,7 @@ func (in *Inode) Believes(name string) (ino wire.Ino, known bool) {
 
 // Entry is Believes for an answer.
 func (in *Inode) Entry(name string) (ino wire.Ino, known bool) {
-	if !in.Usable() {
+	if !in.Usable() || in.MayHaveChanged(name) {
 		return 0, false
 	}
 	return in.Believes(name)
@@ -83,7 +86,7 @@ func (in *Inode) Entry(name string) (ino wire.Ino, known bool) {
 
 // Listing returns all entries, or nil if the rank must be asked.
 func (in *Inode) Listing() []wire.DirEntry {
-	if in.Dir == nil || !in.Holds(caps.FileShared) {
+	if in.Dir == nil || !in.Holds(caps.FileShared) || in.HasOwnChanges() {
 		return nil
 	}
 	return in.Dir.Names.Listing()
@@ -117,7 +120,7 @@ func (in *Inode) BlockCount() (blocks uint64, exact bool) {
 // of it from a reply that the invalidation will wait for.
 func (in *Inode) attrTimeout() time.Duration {
 	k := &in.Kernel
-	if !k.Findable() || k.OldPages() || !in.Knows(wire.MaskAll) || in.Cap.Revoking() {
+	if !k.Findable() || k.OldPages() || !in.Shows(wire.MaskAll) || in.Cap.Revoking() {
 		return 0
 	}
 	if in.Dir != nil && in.Dir.Timeouts.Leaving(timeouts.Any) {

@@ -208,7 +208,7 @@ func (c *Cache) Revoking(in *inode.Inode, leaving caps.Bits, mapped bool) bool {
 	}
 	dir := in.Parent()
 	reachedByName := losesOwner(in, leaving) && dir != nil && c.inodes.Timed.Has(dir)
-	if in.KernelTrustsAttrs() || reachedByName {
+	if in.KernelTrustsAttrs() || reachedByName || in.Dir != nil && in.Dir.Unapplied.Any() {
 		return true
 	}
 	mayHaveDirtyPages := mapped && mayBeMapped(in)
@@ -223,6 +223,7 @@ func losesOwner(in *inode.Inode, leaving caps.Bits) bool {
 
 // Invalidate is step 1 of a revoke.
 func (c *Cache) Invalidate(o *op.Op, in *inode.Inode, leaving caps.Bits, mapped bool) {
+	c.awaitAsyncChanges(o, in)
 	if c.notifier != nil && in.Kernel.Known() && mapped && mayBeMapped(in) {
 		c.drainPages(o, in)
 	} else if in.KernelTrustsAttrs() {

@@ -321,14 +321,14 @@ func (c *Cache) GiveUpLease(dir *inode.Inode, name string, ack func()) {
 	})
 }
 
-// ExpireLeased ends the kernel's trust in the names that only leases cover. The next holder of the rank
-// will not know of those.
+// ExpireLeased ends the kernel's trust in the names that only leases or holds cover. The next holder of
+// the rank will not know of those.
 func (c *Cache) ExpireLeased(o *op.Op) {
 	done := c.expireEach(o, func(dir *inode.Inode) func(string) bool {
 		if !dir.HasFs() {
 			return timeouts.Any
 		}
-		return func(name string) bool { return !dir.Dir.Names.UnderFs(name) }
+		return func(name string) bool { return !dir.Dir.Names.UnderFs(name) || dir.MayHaveChanged(name) }
 	})
 	o.Unlocked(done.Wait)
 }

@@ -24,7 +24,7 @@ func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockC
 		mask |= wire.MaskXattr // a change of xattrs moves ctime
 	}
 	switch {
-	case err != nil || in.Knows(mask):
+	case err != nil || in.Shows(mask):
 	case forStat:
 		err = n.Walk.Stat(o, in, mask)
 	default:
@@ -40,7 +40,7 @@ func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockC
 // reports false if all are, if not even these are, if the kernel has yet to adopt them, or if it is time
 // to ask for Fs again.
 func (n *Namespace) Modes(dir *inode.Inode) (inode.Attr, bool) {
-	if !dir.IsDir() || n.Env.Wrong != 0 || dir.Seen&inode.StatMask != inode.StatMask || dir.Knows(inode.StatMask) ||
+	if !dir.IsDir() || n.Env.Wrong != 0 || dir.Seen&inode.StatMask != inode.StatMask || dir.Shows(inode.StatMask) ||
 		!dir.Knows(wire.MaskAuth) || dir.Kernel.Auth.Old() {
 		return inode.Attr{}, false
 	}

@@ -110,6 +110,9 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 
 // cached returns what a name leads to, or nil for an absent one, if the rank need not be asked.
 func (n *Namespace) cached(o *op.Op, dir *inode.Inode, name string) (in *inode.Inode, found bool) {
+	if dir.MayHaveChanged(name) {
+		return nil, false
+	}
 	in, ino, known := n.Inodes.LockEntry(o, dir, name)
 	if known && (ino == 0 || in != nil && in.Cap.ID() != 0) {
 		return in, true

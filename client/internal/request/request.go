@@ -39,6 +39,7 @@ type Sender struct {
 	Read func(*op.Op, *wire.Request) (*Call, error)
 
 	moves atomic.Uint64 // counts own changes that make replies in flight outdated
+	holds holds
 }
 
 // Call is a request with what the cache needs to judge its reply.
@@ -128,8 +129,10 @@ func Served(r *wire.Request, m *wire.Reply, target *inode.Inode, age dentry.Age)
 	return &Call{Call: session.Call{Req: r, Reply: m}, Target: target, Age: age}
 }
 
-// For returns a call in the name of o's caller.
+// For returns a call in the name of o's caller. That ends the hold of the caller's last change, which the
+// call might otherwise wait for.
 func (s *Sender) For(o *op.Op, r *wire.Request) *Call {
+	s.EndHold(o.PID, nil)
 	cl := s.New(r)
 	r.UID, r.GID, r.PID, cl.Progress = o.UID, o.GID, o.PID, o.Progress
 	r.Job = o.Job

@@ -14,7 +14,7 @@ import (
 const maxUnsafeAsync = 2048
 
 // KeptFlags stay with a request that is sent again.
-const KeptFlags = wire.ReqReclaim | wire.ReqPrefetch
+const KeptFlags = wire.ReqReclaim | wire.ReqPrefetch | wire.ReqHold
 
 // Call is a request on its way. Once it is started, only its reply's handler and exclusive
 // operations may change it.

@@ -16,7 +16,7 @@ import (
 const (
 	// Timeout is how long the kernel may trust a name, and so how long a revoke is held up if the
 	// name can be neither expired nor revalidated.
-	Timeout = int64(time.Second)
+	Timeout = int64(wire.MaxChangeHold)
 	// No timeouts are given for so long after a revoke, and after a change of this client. A client
 	// that makes names beside others would only pay for expiring them.
 	afterRevoke = 2 * int64(time.Second)

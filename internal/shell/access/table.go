@@ -35,7 +35,7 @@ var table = []struct {
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,
 		wire.TCapUpdate, wire.TCapRelease, wire.TCapBusy, wire.TLeaseAck,
 		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck, wire.TLocksReturn, wire.TLoanReturn, wire.TSessionResume, wire.TQuotaRelease,
-		wire.TAwaitingSafe, wire.TUsageReport, wire.TWatchUpdate}},
+		wire.TAwaitingSafe, wire.TUsageReport, wire.TWatchUpdate, wire.TChangeApplied}},
 	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
 	{wire.KindMDS, wire.RoleDaemon, []wire.Type{
 		wire.TQuotaNotice, wire.TCountOwners, wire.TPageFetch, wire.TPage, wire.TPageNotice, wire.TProbe,

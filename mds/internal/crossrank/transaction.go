@@ -77,11 +77,13 @@ func (m *Manager) DetachFrags(ino wire.Ino) {
 func (m *Manager) add(q *request.Request) *transaction {
 	t := &transaction{Manager: m, q: q, ranks: map[wire.Ino]wire.Rank{}}
 	m.open, q.Handler, q.Authorised = append(m.open, t), t, true
-	q.OnFinish(func() {
-		t.ballot.Abort(m.Peers)
-		m.open = slices.DeleteFunc(m.open, func(other *transaction) bool { return other == t })
-	})
+	q.OnFinish(t.close)
 	return t
+}
+
+func (t *transaction) close() {
+	t.ballot.Abort(t.Peers)
+	t.open = slices.DeleteFunc(t.open, func(other *transaction) bool { return other == t })
 }
 
 // Plan drafts an attempt, and collects the votes of the ranks that lock before this one.
@@ -262,13 +264,20 @@ func (t *transaction) commit(whiteout wire.Ino) {
 	t.Whiteout(ent, q, first.dn, whiteout)
 	t.Coordinator.Commit(&ent.Update, t.id, path, &t.ballot)
 	q.Commit(ent, ino)
-	t.Coordinator.Announce(t.id)
+	held := q.HoldsChange()
+	if !held {
+		t.Coordinator.Announce(t.id)
+	}
 	t.local.submitted()
 	for _, other := range t.others {
 		t.local.countCrossing(other)
 	}
 	t.ballot = twophase.Ballot{}
 	t.Env.Counts.Pacts++
+	if held { // the participants keep their locks until they hear of the commit
+		t.close()
+		q.OnFinish(func() { t.Coordinator.Announce(t.id) })
+	}
 }
 
 // reply describes this rank's dentries and directories.

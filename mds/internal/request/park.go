@@ -75,6 +75,7 @@ func (q *Request) KeepLocksUntil(at int64) errno.Code {
 
 // Tick wakes or ends the requests whose time has come.
 func (p *Pipeline) Tick() {
+	p.expireHolds()
 	p.sleeping = slices.DeleteFunc(p.sleeping, func(q *Request) bool {
 		if due := q.alarm.Due(p.Env.Now); due && q.expires {
 			q.Finish()

@@ -85,6 +85,7 @@ type Pipeline struct {
 	free     []*Request
 	sleeping []*Request
 	detached []*Request
+	holds    changeHolds
 	versions map[locker.Object]*locker.Lock
 	throttle
 
@@ -275,6 +276,9 @@ func (q *Request) Run() {
 		return
 	}
 	switch e := q.attempt(); {
+	case e == errno.OK && q.held:
+		p.hold(q)
+		return
 	case e == errno.OK:
 	case e == errno.Parked:
 		must.Holdf(q.slot != 0, "%v parked without a reason", q.Op)

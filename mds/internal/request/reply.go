@@ -90,6 +90,10 @@ func (q *Request) ReplySafe(rep *wire.Reply) errno.Code {
 
 func (q *Request) send(after journal.Pos, m wire.Message) errno.Code {
 	q.replied = true
+	if rep, final := m.(*wire.Reply); final && rep.Errno == 0 && q.HoldsChange() {
+		rep.Held = true
+		q.held = true
+	}
 	if rep, final := m.(*wire.Reply); final && q.Reclaims() {
 		q.Session.NoteReclaim(q.Op, rep.Errno == 0)
 	}

@@ -66,6 +66,7 @@ type Request struct {
 	began                    int64     // 0 once it is accounted for
 	parkedAt                 int64
 	redirected               bool
+	held                     bool   // its reply has promised a hold
 	verb                     string // of an internal request
 	resume                   func() errno.Code
 	done                     func()
