@@ -25,7 +25,7 @@ func (m *Manager) conflicts(o *op.Op, first *inode.Inode, r *wire.Request) (targ
 		target = capability.Conflict{In: m.Inodes.Lock(o, r.Other), Bits: caps.LinkShared}
 	case wire.OpUnlink, wire.OpRmdir:
 		in := named(first, r.Name).In
-		ino, _ := first.Believes(r.Name) // again, since locking may have left a gap
+		ino, _ := first.Believes(r.Name)                                                  // again, since locking may have left a gap
 		last := in != nil && in.Ino == ino && in.Attr.Nlink <= 1 && !in.Use.Opens().Any() // else fstat shows the count
 		target = capability.Conflict{In: in, Bits: caps.LinkShared, LastLink: last}
 	case wire.OpRename:

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -24,6 +25,9 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 	if err := n.Quotas.Name(o, &charge, dir, r); err != nil {
 		return err
 	}
+	if o.Thread && r.Op.ChangesEntries() {
+		dir.AsDir().Timeouts.KernelLocked()
+	}
 	dir.AsDir().Timeouts.BeginChange()
 	newDir.AsDir().Timeouts.BeginChange()
 	if r.Op == wire.OpRename {
@@ -33,6 +37,9 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 	cl, err := n.Changes.Change(o, r)
 	err = finish(cl, err)
 	cl.Release()
+	if err == nil && o.Thread && delegation.MakesInode(r.Op) {
+		dir.Dir.Timeouts.Created(name)
+	}
 	if errors.Is(err, op.ErrInterrupted) {
 		// The kernel goes on with the old names, while the change may still take effect. The rank revokes
 		// nothing from the author of a change, so the names expire now and get no timeout until the reply.

@@ -36,6 +36,8 @@ type Names struct {
 	changing int     // changes of this client in progress
 	rename   *Rename // the latest one of this client into or out of the directory
 
+	created string // by the kernel's last change, unless the name has got a timeout since
+
 	// When a cap or lease was last revoked, a lease was, and a change of this client ended.
 	revoked, unleased, changed int64
 
@@ -95,6 +97,19 @@ func (t *Names) EndChange(now int64) {
 	t.changed = now
 }
 
+// Created follows the kernel's creation of a name. Its reply replaces the timeout of the absent name by none.
+func (t *Names) Created(name string) { t.created = name }
+
+// KernelLocked precedes a change for which the kernel holds the directory's lock. So it has applied its last
+// creation, and the rename of that new file needs no hold.
+func (t *Names) KernelLocked() {
+	if t.created != "" {
+		delete(t.until, t.created)
+		delete(t.inos, t.created)
+		t.created = ""
+	}
+}
+
 // Steady reports whether neither an expiry nor a change is in progress.
 func (t *Names) Steady() bool { return t.expiring <= 0 && t.changing <= 0 }
 
@@ -139,6 +154,9 @@ func (t *Names) HasRoom(name string, thread uint32) bool {
 func (t *Names) Give(name string, ino wire.Ino, until int64) {
 	if t.until == nil {
 		t.until, t.threads, t.inos = map[string]int64{}, map[uint32]Reply{}, map[string]wire.Ino{}
+	}
+	if name == t.created {
+		t.created = ""
 	}
 	t.extend(name, until)
 	t.Rebind(name, ino)

@@ -75,3 +75,20 @@ func TestExpiryWaitsForAThreadThatLists(t *testing.T) {
 		t.Errorf("names %q, threads %v", names, threads)
 	}
 }
+
+func TestCreationEndsTheTimeoutOfAnAbsentName(t *testing.T) {
+	for _, lookedUpAgain := range []bool{false, true} {
+		d := abc()
+		d.Created("a")
+		if !d.Tracks("a") {
+			t.Error("the name is forgotten before the kernel has applied the reply")
+		}
+		if lookedUpAgain {
+			d.Give("a", 8, 2+Timeout)
+		}
+		d.KernelLocked()
+		if d.Tracks("a") != lookedUpAgain || !d.Tracks("b") {
+			t.Errorf("looked up again %v: a is tracked %v, and b %v", lookedUpAgain, d.Tracks("a"), d.Tracks("b"))
+		}
+	}
+}
