@@ -27,7 +27,7 @@ type reader struct {
 	file   string
 	flags  int
 	mapped bool
-	handle *handle // nil until the file is open
+	fd     int
 }
 
 // migrate moves files to another pool while the guest is cut off in the midst of reading them.
@@ -71,7 +71,7 @@ func migrate(t *trial) {
 		if !r.readAll() {
 			t.must(fmt.Errorf("after the return:\n%s", moved.callsOn(r.file)))
 		}
-		t.must(r.do(sys.Call{Verb: sys.Close, Path: r.file, FD: r.handle.fd}))
+		t.must(r.do(sys.Call{Verb: sys.Close, Path: r.file, FD: r.fd}))
 	}
 	if writer != nil {
 		writer.finish()
@@ -99,32 +99,16 @@ func (t *trial) putMovedFiles(f *folder, readers []*reader) {
 	t.guest.Mount()
 }
 
-// prepareReaders gives the guest the right to read the files, while the rank thinks them unused.
+// prepareReaders leaves the guest with the files open and the right to read them, but no data cached.
 func (t *trial) prepareReaders(f *folder, readers []*reader) {
 	for _, r := range readers {
 		r.program = t.start(f, site.Identity{User: firstUser})
-	}
-	for _, r := range readers {
+		var err error
+		r.fd, err = r.open(r.file, unix.O_RDONLY|r.flags)
+		t.must(err)
 		t.must(r.do(sys.Call{Verb: sys.Stat, Path: r.file}))
 	}
-	if !t.oneIn(5) {
-		t.note("the files are open")
-		for _, r := range readers {
-			t.must(r.openFile())
-		}
-		time.Sleep(idleTime)
-	}
-}
-
-func (r *reader) openFile() error {
-	if r.handle != nil {
-		return nil
-	}
-	fd, err := r.open(r.file, unix.O_RDONLY|r.flags)
-	if err == nil {
-		r.handle = &handle{path: r.file, fd: fd}
-	}
-	return err
+	time.Sleep(idleTime)
 }
 
 func (r *reader) readAll() bool {
@@ -133,13 +117,10 @@ func (r *reader) readAll() bool {
 }
 
 func (r *reader) contents() ([]byte, error) {
-	if err := r.openFile(); err != nil {
-		return nil, err
-	}
 	if !r.mapped {
-		return readToEnd(r.agent, r.file, r.handle.fd)
+		return readToEnd(r.agent, r.file, r.fd)
 	}
-	result, err := r.agent.Call(sys.Call{Verb: sys.Mmap, Path: r.file, FD: r.handle.fd, N: movedBytes})
+	result, err := r.agent.Call(sys.Call{Verb: sys.Mmap, Path: r.file, FD: r.fd, N: movedBytes})
 	return result.Data, err
 }
 
