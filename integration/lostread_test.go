@@ -30,7 +30,7 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 		must(t, errors.Join(err, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)))
 
 		must(t, syscall.Kill(old.PID, syscall.SIGSTOP))
-		data, thread, done := make([]byte, size), make(chan int), make(chan error)
+		data, thread, done := make([]byte, size), make(chan int), make(chan error, 1)
 		go func() {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
@@ -39,7 +39,7 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 			data = data[:n]
 			done <- err
 		}()
-		awaitPread(t, <-thread)
+		awaitPread(t, <-thread, done)
 		must(t, syscall.Kill(old.PID, syscall.SIGKILL))
 		s.processAfter(t, old.Generation)
 
@@ -61,11 +61,12 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 	sh(t, s.mnt, "getfattr -n ceph.mount.accept_all .")
 }
 
-// awaitPread waits until a thread of the test sleeps in that call.
-func awaitPread(t *testing.T, thread int) {
+// awaitPread waits until a thread of the test sleeps in that call, or is done with it. A signal takes effect
+// late, so the mount may still have answered.
+func awaitPread(t *testing.T, thread int, done chan error) {
 	testkit.Await(t, "a read that waits", func() bool {
 		call, err := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/syscall", thread))
 		must(t, err)
-		return strings.HasPrefix(string(call), fmt.Sprint(unix.SYS_PREAD64, " "))
+		return len(done) > 0 || strings.HasPrefix(string(call), fmt.Sprint(unix.SYS_PREAD64, " "))
 	})
 }
