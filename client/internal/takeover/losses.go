@@ -47,8 +47,8 @@ func (r *Resumption) recordLosses(o *op.Op, evicted bool) error {
 	}
 	r.inherited = nil
 	for in := range r.Inodes.All {
-		if in.Saved != nil { // these losses must not be found again without their writers
-			in.Saved.Unsynced = false
+		if in.Saved != nil { // the open handles must learn of the losses even if this process dies now
+			in.Saved.Errors = in.Errors.Seq()
 		}
 	}
 	return errors.Join(r.state.Messages.Clear(), r.state.Unconfirmed.Clear(), r.state.Writers.Clear())
