@@ -208,7 +208,7 @@ func (c *Client) Close(ctx context.Context) error {
 	defer o.End()
 	for _, in := range c.data.Files.Members() {
 		if in.Attr.Nlink > 0 {
-			in.LoseWrites(uint64(in.Buffer.All().Bytes()), op.ErrClosed, in.Writers()...)
+			in.LoseWrites(uint64(in.Buffer.All().Bytes()), op.ErrClosed, in.WritersSince(0)...)
 		}
 	}
 	for _, in := range c.inodes.Active.Members() {

@@ -13,10 +13,11 @@ import (
 
 // handle is one open file of the kernel.
 type handle struct {
-	f     *client.File
-	fh    uint64
-	table *handles
-	reads atomic.Bool // it is open for reading, without O_NOATIME
+	f      *client.File
+	fh     uint64
+	table  *handles
+	opener uint32      // the thread; 0 after a takeover
+	reads  atomic.Bool // it is open for reading, without O_NOATIME
 
 	created      atomic.Bool // it is among the creators
 	reportedLoss atomic.Bool // a close has, and so its RELEASE may let the program go on
@@ -47,7 +48,9 @@ type handles struct {
 
 func (fs *fileSystem) addHandle(open *fuse.InHeader, f *client.File) uint64 {
 	fs.c.SaveFile(f, open.Unique)
-	return fs.fhs.add(open.Unique, f).fh
+	h := fs.fhs.add(open.Unique, f)
+	h.opener = open.Pid
+	return h.fh
 }
 
 func (t *handles) add(fh uint64, f *client.File) *handle {

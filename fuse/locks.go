@@ -147,7 +147,7 @@ func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fu
 	k := fs.caller(&in.InHeader)
 	if l.Flock {
 		l.Owner = h.flockOwner()
-	} else if l.Wait && fs.watches {
+	} else if fs.watches && (l.Wait || l.Type != wire.LockUnlock && in.Pid != h.opener) { // the opener may rely on it too
 		l.OFD = h.isOFD(l.Owner, in.Pid)
 	}
 	if l.Type != wire.LockUnlock {

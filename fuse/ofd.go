@@ -2,7 +2,7 @@ package fuse
 
 import "github.com/capstan-fs/capstan/fuse/internal/thread"
 
-// isOFD reports whether the owner of a blocking range lock is an open file description. The request
+// isOFD reports whether the owner of a range lock is an open file description. The request
 // does not say (F14), so the thread's system call is read, once for each owner.
 func (h *handle) isOFD(owner uint64, caller uint32) bool {
 	h.mu.Lock()

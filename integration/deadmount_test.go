@@ -98,7 +98,7 @@ func TestEvictedMountWritesBackAndListsTheRest(t *testing.T) {
 	}
 	expectErrno(t, "flock on the other mount", tryLockKinds["flock"](openWith(t, b+"/ours/locked", "")), syscall.EAGAIN)
 	rows := strings.Split(strings.TrimSpace(c.Must("lost", a)), "\n")
-	if len(rows) != 2 || !strings.HasSuffix(rows[1], "data  100000  "+a+`/theirs/con\ntested`) {
+	if len(rows) != 4 || !strings.HasSuffix(rows[1], "data  100000  "+a+`/theirs/con\ntested`) || !strings.HasPrefix(rows[2], "Stopped: ") {
 		t.Errorf("capstan lost prints %q", rows)
 	}
 	testkit.Await(t, "the event of the loss", func() bool {

@@ -120,3 +120,61 @@ func TestLostLockStopsExactlyTheProcessesThatHaveIt(t *testing.T) {
 	}
 	daemon("exec 9>&- && echo again >guarded", "ok")
 }
+
+// Only the job has the lock. The shell that waits for it hears nothing of the lost copy.
+func TestTheShellAboveALostLockDestroysNothingOlder(t *testing.T) {
+	harness.Need(t, "flock")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("--dirty-expire", "1m")}
+	shell := startInterpreter(t, s.mnt, "setsid", "bash")
+	shell("seq 9999 >original && sync original && coproc flock lock bash -c 'cat original >copy; echo copied; read'", "ok")
+	shell(`read -u "${COPROC[0]}"`, "ok")
+	c.Must("blocklist", "add", s.process(t).Client)
+	saysEventually(t, c, []string{s.mnt + "/copy"}, "lost", s.mnt)
+	shell(`echo >&"${COPROC[1]}" && wait && touch new`, "ok")
+	shell("rm original", ioError)
+}
+
+// The parent has opened both files, and takes no lock. Its child locks the open file, and stores to a mapping.
+func TestLostLockReachesInheritedFiles(t *testing.T) {
+	const program = `
+import fcntl, mmap, os, signal, struct, sys
+lock, data = os.open("lock", os.O_RDWR | os.O_CREAT), os.open("data", os.O_RDWR)
+pages = mmap.mmap(data, 4)
+os.close(data)
+def attempt(name, call):
+    try:
+        call()
+    except OSError as e:
+        print(name, e.strerror, end=";", flush=True)
+signal.signal(signal.SIGUSR1, lambda *_: (attempt("mkdir", lambda: os.mkdir(sys.argv[1])), print(".", flush=True)))
+if os.fork() == 0:
+    if sys.argv[1] == "ofd":
+        fcntl.fcntl(lock, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
+    else:
+        fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    print(flush=True), input()
+    pages[:] = b"late"
+    attempt("msync", pages.flush)
+    os.kill(os.getppid(), signal.SIGUSR1), input(), os._exit(0)
+os.wait()
+`
+	harness.Need(t, "python3")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{c, c.Mount(), c.Mount()}
+	shell := startInterpreter(t, s.mnt, "env", "PROGRAM="+program, "bash")
+	for _, kind := range []struct{ name, want string }{
+		{"posix", "msync " + ioError + ";."},
+		{"ofd", "msync " + ioError + ";mkdir " + ioError + ";."},
+	} {
+		shell(`printf kept >data && sync data && coproc python3 -c "$PROGRAM" `+kind.name, "ok")
+		shell(`read -u "${COPROC[0]}"`, "ok")
+		c.Must("blocklist", "add", s.process(t).Client)
+		saysEventually(t, c, []string{"can change nothing"}, "lost", s.mnt)
+		shell(`echo >&"${COPROC[1]}" && read -u "${COPROC[0]}" line && echo "$line" && echo >&"${COPROC[1]}" && wait`, kind.want)
+		if got, err := os.ReadFile(s.other + "/data"); string(got) != "kept" {
+			t.Errorf("%s: another host reads %q, %v", kind.name, got, err)
+		}
+		c.Must("lost", "--accept", s.mnt)
+	}
+}

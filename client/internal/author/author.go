@@ -15,6 +15,9 @@ import (
 // AnyUser stands for a user who is not known.
 const AnyUser = math.MaxUint32
 
+// EndedSession stands for the session of a process that had ended before anybody asked for it.
+const EndedSession = math.MaxUint32
+
 // Author is the caller of a change.
 type Author struct {
 	UID    uint32

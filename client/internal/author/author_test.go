@@ -64,3 +64,21 @@ func TestHistoryIsBoundedAndSpansAllWrites(t *testing.T) {
 		t.Error("the history outlasts a truncation")
 	}
 }
+
+func TestWritersAreBoundedAndNeverMerged(t *testing.T) {
+	var w Writers
+	quiet := Author{UID: 1, Thread: 5, Session: 5}
+	w.Note(WriterMirror{}, quiet, 1, true)
+	for thread := range uint32(2 * maxWriters) {
+		w.Note(WriterMirror{}, Author{UID: 2, Thread: 100 + thread, Session: 7 + thread%12}, Order(2+thread), false)
+	}
+	if all := w.Since(0); len(all) != 1+12*maxWritersOfSession || all[0] != quiet || len(w.Since(2)) != len(all)-1 {
+		t.Errorf("%d writers, beginning with %v", len(all), all[0])
+	}
+	for session := range uint32(2 * maxWriters) {
+		w.Note(WriterMirror{}, Author{UID: 3, Thread: session, Session: session}, Last, false)
+	}
+	if len(w.Since(0)) != maxWriters {
+		t.Errorf("%d writers", len(w.Since(0)))
+	}
+}

@@ -129,6 +129,18 @@ func Running() (pids []uint32, _ error) {
 	return pids, nil
 }
 
+// Children lists the children of each process. It is empty if the processes cannot be listed.
+func (p *Processes) Children() map[uint32][]uint32 {
+	children := map[uint32][]uint32{}
+	if pids, err := Running(); err == nil {
+		for _, pid := range pids {
+			parent := p.get(pid).parent
+			children[parent] = append(children[parent], pid)
+		}
+	}
+	return children
+}
+
 // Sessions lists the processes of each session.
 func Sessions() (map[uint32][]uint32, error) {
 	pids, err := Running()

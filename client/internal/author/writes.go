@@ -79,13 +79,3 @@ func (w *Writes) Runs(truncSeq uint32) []Run {
 	}
 	return slices.Clone(w.runs)
 }
-
-// AuthorsOf lists the different authors of some runs.
-func AuthorsOf(runs []Run) (authors []Author) {
-	for _, run := range runs {
-		if !slices.Contains(authors, run.By) {
-			authors = append(authors, run.By)
-		}
-	}
-	return authors
-}

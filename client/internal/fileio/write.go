@@ -39,7 +39,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	}
 	if fl.FromMmap {
 		who = usage.Actor{UID: in.Attr.UID, PID: o.PID} // the kernel writes such pages for nobody
-		o.ActFor(h.Opener())
+		o.WritingBack(in.Ino, h.Mapper())
 	} else if fl.Append {
 		h.BecomeAppending()
 		for !in.Use.BeginAppend() {

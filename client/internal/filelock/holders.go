@@ -18,7 +18,7 @@ func noteHolder(o *op.Op, h *inode.Handle, lk wire.FileLock) {
 	if o.Thread {
 		locker.Thread = cmp.Or(lk.PID, o.PID) // the process outlives its threads
 	}
-	h.Inode.EnsureHolders().Ask(lk, holders.Program{Ino: h.Inode.Ino, Locker: locker, Opener: h.Opener().Thread})
+	h.Inode.EnsureHolders().Ask(lk, holders.Program{Ino: h.Inode.Ino, Locker: locker, Opener: h.Opener().Thread, OFD: lk.OFD})
 }
 
 // noteRelease records a request that may end an exclusive lock. If the client is cut off, the changes

@@ -22,6 +22,7 @@ type Program struct {
 	Ino    wire.Ino
 	Locker author.Author
 	Opener uint32 // the thread that has opened the file
+	OFD    bool   // false also if that is not known
 }
 
 type holder struct {
@@ -63,7 +64,7 @@ func (f *File) Ask(l wire.FileLock, p Program) {
 
 func (f *File) add(owner Owner, p Program) *holder {
 	saved := f.registry.mirror.Add(mountstate.Holder{Ino: p.Ino, Owner: owner.ID, Flock: owner.Flock,
-		UID: p.Locker.UID, Thread: p.Locker.Thread, Session: p.Locker.Session, Opener: p.Opener})
+		UID: p.Locker.UID, Thread: p.Locker.Thread, Session: p.Locker.Session, Opener: p.Opener, OFD: p.OFD})
 	f.owners[owner] = &holder{Program: p, saved: saved}
 	return f.owners[owner]
 }
@@ -71,7 +72,7 @@ func (f *File) add(owner Owner, p Program) *holder {
 // Restore adds a holder that the mount's previous process has saved.
 func (f *File) Restore(saved *mountstate.Holder) {
 	locker := author.Author{UID: saved.UID, Thread: saved.Thread, Session: saved.Session}
-	h := &holder{Program: Program{Ino: saved.Ino, Locker: locker, Opener: saved.Opener}, saved: saved}
+	h := &holder{Program: Program{Ino: saved.Ino, Locker: locker, Opener: saved.Opener, OFD: saved.OFD}, saved: saved}
 	owner := Owner{ID: saved.Owner, Flock: saved.Flock}
 	f.owners[owner] = h
 	if saved.Lost {
@@ -88,6 +89,7 @@ func (f *File) Lose(search *Search, ino wire.Ino, l wire.FileLock) []author.Auth
 	if h.lost == nil {
 		f.markLost(OwnerOf(l), h)
 	}
+	f.registry.writableFilesOf(h.lost, search) // while its holders still have them
 	return f.registry.holdersOf(h.lost, search)
 }
 

@@ -22,10 +22,11 @@ type lostLock struct {
 	Program
 	owner Owner
 
-	// Registry.mu guards these. The slices are replaced and never changed.
-	searched bool            // all processes of the host have been examined
-	users    []uint32        // processes that had the file open then, or were found later
-	sharers  []author.Author // those of them that have had the description with the lock
+	// Registry.mu guards these. The slices and the map are replaced and never changed.
+	searched bool              // all processes of the host have been examined
+	users    []uint32          // processes that had the file open then, or were found later
+	sharers  []author.Author   // those of them that have had the description with the lock
+	writable map[wire.Ino]bool // see GuardsPages; nil: not known yet
 }
 
 // Registry has the lost locks of all files of a client. The zero Registry is ready for use.
@@ -160,4 +161,22 @@ func (r *Registry) Stopped() (all []Stopped) {
 		all = append(all, Stopped{Ino: l.Ino, UID: l.Locker.UID, Programs: slices.DeleteFunc(r.holdersOf(l, &search), hasEnded)})
 	}
 	return all
+}
+
+// Outermost returns the holder of a lost lock that stands highest above a program, or beside it if the program
+// has ended. Its Thread is 0 if that holder is not a process. found is false if the program has lost no lock.
+func (r *Registry) Outermost(program author.Author, search *Search) (outermost author.Author, found bool) {
+	p := &search.processes
+	var candidates []author.Author
+	for _, l := range r.all() {
+		for _, holder := range r.holdersOf(l, search) {
+			if p.UnderLock(program, holder) && (holder.Thread == 0 || p.Runs(holder)) {
+				candidates = append(candidates, holder)
+			}
+		}
+	}
+	if len(candidates) == 0 {
+		return outermost, false
+	}
+	return slices.MinFunc(candidates, func(a, b author.Author) int { return len(p.Ancestry(a.Thread)) - len(p.Ancestry(b.Thread)) }), true
 }

@@ -18,6 +18,8 @@ type Search struct {
 	byFile    map[wire.Ino][]descriptor
 	handles   map[wire.Ino][]mountstate.File
 	askers    map[wire.Ino][]mountstate.Holder
+	children  map[uint32][]uint32
+	writable  map[uint32][]wire.Ino // by process
 }
 
 // examine reads the descriptors of some processes.
@@ -121,11 +123,10 @@ func (s *Search) sharers(state *mountstate.State, l *lostLock, known []author.Au
 	return all
 }
 
-// ofOneProcess reports whether a lock is taken for a POSIX lock. FUSE does not tell that from an OFD lock, but a
-// POSIX lock cannot outlive its process. If the locker has opened the file itself, the difference is small,
-// since the sharers of the file are its offspring.
+// ofOneProcess reports whether a lock is taken for a POSIX lock, which cannot outlive its process. If the locker
+// has opened the file itself, the mount has not asked for the kind of lock, and looks for sharers in any case.
 func (s *Search) ofOneProcess(l *lostLock) bool {
-	return !l.owner.Flock && s.processes.Runs(l.Locker) && s.pidOf(l.Opener) != l.Locker.Thread
+	return !l.owner.Flock && !l.OFD && s.processes.Runs(l.Locker) && s.pidOf(l.Opener) != l.Locker.Thread
 }
 
 // holders returns the programs that rely on a lock, for author.Processes.UnderLock. The list is never empty.

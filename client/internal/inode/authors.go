@@ -1,13 +1,10 @@
 package inode
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/op"
-	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -35,7 +32,7 @@ func (in *Inode) admit(o *op.Op, change author.Run) error {
 	change.By, change.At = o.Intent().By, in.table.Env.NextOrder()
 	clean := in.clean()
 	in.writes.Add(change, in.TruncSeq, clean)
-	in.saveWriter(change.By, clean)
+	in.writers.Note(in.writerMirror(), change.By, change.At, clean)
 	if r := change.Range; !change.Attrs && r.Off < in.Attr.Size && in.writes.Spans(r) {
 		if in.overwrites == nil {
 			in.overwrites = &author.Overwrites{}
@@ -46,35 +43,15 @@ func (in *Inode) admit(o *op.Op, change author.Run) error {
 	return nil
 }
 
-// maxSavedWriters limits the authors of a file that a successor can tell apart. Further ones widen the last.
-const maxSavedWriters = 8
-
-// saveWriter tells a successor process whose changes die with this one. With clean, no earlier ones would.
-func (in *Inode) saveWriter(by author.Author, clean bool) {
-	state := in.table.Env.State
-	isSame := func(w *mountstate.Writer) bool { return w.By == mountstate.Program(by) }
-	switch n := len(in.savedWriters); {
-	case state == nil, (n == 1 || !clean) && slices.ContainsFunc(in.savedWriters, isSame):
-		return
-	case clean:
-		in.dropSavedWriters()
-	case n == maxSavedWriters:
-		last := in.savedWriters[n-1]
-		last.By = mountstate.Program(author.Either(author.Author(last.By), by))
-		return
+func (in *Inode) writerMirror() author.WriterMirror {
+	if state := in.table.Env.State; state != nil {
+		return author.WriterMirror{Table: &state.Writers, Ino: in.Ino}
 	}
-	in.savedWriters = append(in.savedWriters, state.Writers.Add(mountstate.Writer{Ino: in.Ino, By: mountstate.Program(by)}))
+	return author.WriterMirror{}
 }
 
-func (in *Inode) dropSavedWriters() {
-	for _, w := range in.savedWriters {
-		in.table.Env.State.Writers.Remove(w)
-	}
-	in.savedWriters = in.savedWriters[:0]
-}
-
-// Writers lists the authors of the Runs.
-func (in *Inode) Writers() []author.Author { return author.AuthorsOf(in.Runs()) }
+// WritersSince lists the authors of the changes from a point on, as far as the file was not clean in between.
+func (in *Inode) WritersSince(at author.Order) []author.Author { return in.writers.Since(at) }
 
 // clean reports whether all admitted changes are durable.
 func (in *Inode) clean() bool { return !in.Unflushed() && in.Dirty.Flushes() == 0 }

@@ -115,6 +115,19 @@ func (h *Handle) OpenedBy(o *op.Op) *Handle {
 // Opener returns that caller.
 func (h *Handle) Opener() author.Author { return h.opener }
 
+// Mapper is the author of the stores to a mapping of h. After a takeover only the opener's number is known, and
+// an author without a user or a session would stand for every program.
+func (h *Handle) Mapper() author.Author {
+	a := h.opener
+	if a.UID == author.AnyUser {
+		a.UID = h.Inode.Attr.UID
+	}
+	if a.Thread != 0 && a.Session == 0 {
+		a.Session = author.EndedSession
+	}
+	return a
+}
+
 // FsyncError returns the loss that no fsync of h has reported yet.
 func (h *Handle) FsyncError(o *op.Op) error {
 	in, losses := h.Inode, &h.Inode.table.Env.Losses

@@ -90,7 +90,7 @@ type Inode struct {
 	linksInDoubt bool
 	writes       *author.Writes     // nil until it is written
 	overwrites   *author.Overwrites // nil while the file is clean
-	savedWriters []*mountstate.Writer
+	writers      author.Writers
 	reached      author.Order // the last change that Env.Reached has heard of
 
 	table    *Table

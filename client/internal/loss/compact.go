@@ -73,6 +73,7 @@ func (r *record) widen(now wire.Time) {
 	r.ToldUser = false
 	r.ToldAdmin = false
 	r.OpenFile = 0
+	r.Spared = 0
 	r.By.Thread = 0
 	r.Ino = 0
 	r.path = "/"

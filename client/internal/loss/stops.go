@@ -15,6 +15,7 @@ const maxStrangers = 4096
 // of what was lost.
 type stop struct {
 	loser     author.Author
+	spared    uint32 // see mountstate.Loss
 	before    wire.Time
 	openFiles []wire.Ino // that can tell the program of a loss
 	untold    bool       // some loss has no such file
@@ -39,16 +40,20 @@ func (l *Ledger) currentStops() *stops {
 		return l.stops
 	}
 	all := &stops{strangers: map[author.Author]bool{}}
-	places := map[author.Author]int{}
+	type program struct {
+		loser  author.Author
+		spared uint32
+	}
+	places := map[program]int{}
 	for _, r := range l.records {
 		if !r.Stops {
 			continue
 		}
-		i, known := places[r.author()]
+		i, known := places[program{r.author(), r.Spared}]
 		if !known {
 			i = len(all.list)
-			places[r.author()] = i
-			all.list = append(all.list, stop{loser: r.author()})
+			places[program{r.author(), r.Spared}] = i
+			all.list = append(all.list, stop{loser: r.author(), spared: r.Spared})
 		}
 		x := &all.list[i]
 		x.before = wire.MaxTime(x.before, r.Before)
@@ -63,9 +68,16 @@ func (l *Ledger) currentStops() *stops {
 	return all
 }
 
-// Stop keeps the authors of a loss from destroying the files that exist by now, unless spare says otherwise.
-// openFile is the changed file if that is open for writing, and else 0. spare may be nil.
-func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, spare func(author.Author) bool) (stopped bool) {
+// HolderOf returns the holder of a lost lock that an author counts for, if there is one.
+type HolderOf func(author.Author) (holder author.Author, found bool)
+
+// Stop keeps the authors of a loss from destroying the files that exist by now. openFile is the changed file if
+// that is open for writing, and else 0. holderOf may be nil.
+//
+// The holder of a lost lock is spared, with its descendants. It changes nothing until it closes the locked
+// file, which tells it that all its unsynced work is lost, and a database must then be able to recover. The
+// shell that has started the holder is told nothing, and so is stopped.
+func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, holderOf HolderOf) (stopped bool) {
 	l.mu.Lock()
 	records := slices.Clone(l.recordsOf(n))
 	if len(records) == 0 { // they were merged
@@ -78,13 +90,19 @@ func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, spare fu
 	l.mu.Unlock()
 	now := l.Wall()
 	for i, r := range records {
-		if spare != nil && spare(authors[i]) {
-			continue
+		var spared uint32
+		if holderOf != nil {
+			holder, found := holderOf(authors[i])
+			if found && holder.Thread == 0 { // it stands for the whole program
+				continue
+			}
+			spared = holder.Thread
 		}
 		process := p.ProcessOf(authors[i]) // which outlives its threads
 		l.mu.Lock()
 		r.By = mountstate.Program(process)
 		r.Before = now
+		r.Spared = spared
 		if !r.Merged {
 			r.OpenFile = openFile
 		}
@@ -127,7 +145,10 @@ func (l *Ledger) stopsOf(caller author.Author) []stop {
 
 // Protects reports whether a file that was made at the given time must be kept from a caller.
 func (l *Ledger) Protects(born wire.Time, from author.Author) bool {
-	return slices.ContainsFunc(l.stopsOf(from), func(x stop) bool { return born.Before(x.before) })
+	var p author.Processes
+	return slices.ContainsFunc(l.stopsOf(from), func(x stop) bool {
+		return born.Before(x.before) && (x.spared == 0 || !slices.Contains(p.Ancestry(from.Thread), x.spared))
+	})
 }
 
 // OpenFiles returns the files whose close would end a stop of the caller.

@@ -27,6 +27,7 @@ type Intent struct {
 	destroys bool      // a file, or some of its data
 	removes  bool      // by a deletion, truncation or replacement, and not by an overwrite
 	born     wire.Time // when that file was made; zero: unknown
+	pagesOf  wire.Ino  // the file whose mappings the kernel writes back, or 0
 	through  OpenFile  // may be nil
 	reclaims uint64    // that had ended when the call began
 }
@@ -50,6 +51,7 @@ func (e *Env) Admit(call Intent) error {
 	}
 	switch {
 	case len(e.Holders.LostBy(call.By)) > 0,
+		call.pagesOf != 0 && e.Holders.GuardsPages(call.pagesOf),
 		call.reclaims < e.lossy.reclaims && e.lossy.cuts.Covers(&author.Processes{}, call.By, author.Last),
 		call.destroys && e.Losses.Protects(call.born, call.By):
 		return ErrLost
@@ -111,6 +113,12 @@ func (o *Op) Intent() Intent {
 func (o *Op) ActFor(a author.Author) {
 	o.intent.By = a
 	o.attributed = true
+}
+
+// WritingBack says that the operation carries stores to the mappings of a file, and counts it for an author.
+func (o *Op) WritingBack(file wire.Ino, a author.Author) {
+	o.ActFor(a)
+	o.intent.pagesOf = file
 }
 
 // Through names the open file that the operation changes.

@@ -33,29 +33,22 @@ func (r *reclaim) reportChange(o *op.Op, ch *strandedChange) {
 		in.Errors.LoseData(r.life)
 		in.Save()
 	}
-	if !ch.withheld {
+	if x.FailsSyncs {
 		r.loseChange(ch)
 		r.lostWork = append(r.lostWork, work)
 	}
 }
 
-// stopLosers keeps them from destroying what exists by now. It leaves out those that have lost a lock:
-// they change nothing until they close that file, which tells them that all their unsynced work is lost.
+// stopLosers keeps the authors of the lost work from destroying what exists by now.
 func (r *reclaim) stopLosers() {
-	verdicts := map[author.Author]bool{}
-	hasLostLock := func(by author.Author) bool {
-		if _, known := verdicts[by]; !known {
-			verdicts[by] = len(r.Env.Holders.LostBy(by)) > 0
-		}
-		return verdicts[by]
-	}
+	holderOf := func(by author.Author) (author.Author, bool) { return r.Env.Holders.Outermost(by, r.search) }
 	stopped := false
 	for _, work := range r.lostWork {
 		var openFile wire.Ino
 		if in := work.file; in != nil && in.Use.Opens().Write > 0 {
 			openFile = in.Ino
 		}
-		stopped = r.Env.Losses.Stop(work.number, openFile, r.processes, hasLostLock) || stopped
+		stopped = r.Env.Losses.Stop(work.number, openFile, r.processes, holderOf) || stopped
 	}
 	if stopped {
 		r.Env.Log.Warn().Msg("programs have lost changes, and get EIO if they delete or overwrite older files")

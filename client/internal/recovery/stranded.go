@@ -225,9 +225,9 @@ func (r *reclaim) loseLocks(f *strandedFile) {
 func (r *reclaim) loseData(f *strandedFile) {
 	in, runs := f.in, f.runs[f.restored:]
 	stops := !f.discarded && len(runs) > 0
-	x := loss.Entry{Path: f.path, Cause: op.ErrLost, By: author.AuthorsOf(runs)}
-	if len(runs) == 0 {
-		x.By = in.Writers()
+	x := loss.Entry{Path: f.path, Cause: op.ErrLost, By: in.WritersSince(0)}
+	if len(runs) > 0 { // a run may have several authors
+		x.By = in.WritersSince(runs[0].At)
 	}
 	work := lostWork{file: in}
 	switch rest := f.dataOf(f.restored, len(f.runs)); {

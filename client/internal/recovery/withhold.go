@@ -10,7 +10,7 @@ import (
 
 // A lost change may be the only copy of a file, and any program may have relied on it: a script may leave the
 // copying to sudo, to another session or to a worker. So after the first lost change, a reclaim withholds every
-// deletion, truncation and replacement of an older file. That alone stops nobody.
+// deletion, truncation and replacement of an older file.
 
 var errWithheld = fmt.Errorf("%w: an earlier change is lost, so the older file was kept", op.ErrLost)
 
@@ -63,9 +63,9 @@ func (ch *strandedChange) onlyDeletes() bool {
 }
 
 // withhold gives up a change. After a deletion, only a later change that needs the name is refused. After a
-// replacement or truncation the file has its old content, so the program's later changes go too: one of them
-// may be a marker that announces the new content. So do anybody's writes after a truncation, or the file would
-// mix two versions.
+// replacement or truncation the file has its old content, so that is a lost change like any other: the program
+// may go on to announce the new content, or to delete the file that still has it. Anybody's writes after a
+// truncation go too, or the file would mix two versions.
 func (r *reclaim) withhold(ch *strandedChange) {
 	r.noteAbsent(ch)
 	ch.withheld = true

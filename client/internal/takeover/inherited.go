@@ -13,7 +13,8 @@ func (r *Resumption) sendInherited(s *session.Session) (requests []wire.Tid) {
 		if m.Rank != s.Rank {
 			continue
 		}
-		if s.Speaks(wire.Level6) { // an older rank has got them by a replay, or not at all
+		// An older rank has got them by a replay, or not at all.
+		if s.Speaks(wire.Level6) && !r.withheld[requestID{m.Rank, m.Tid}] {
 			s.SendInherited(m)
 		}
 		if m.Body.WireType() == wire.TRequest {

@@ -26,6 +26,7 @@ func (crashError) Unwrap() error   { return op.ErrLost }
 const (
 	errCrashed      crashError = "the previous mount process died"
 	errNotConfirmed crashError = errCrashed + ", and the rank does not confirm the change"
+	errWithheld     crashError = errCrashed + " with unsynced data, so the older file was kept"
 	errInherited    crashError = "the previous mount process has lost changes, and no call has reported that"
 )
 
@@ -101,10 +102,6 @@ func openForWriting(in *inode.Inode) wire.Ino {
 
 // unconfirmed returns the changes that a program has seen succeed, and that no rank confirms.
 func (r *Resumption) unconfirmed() (changes []mountstate.Unconfirmed) {
-	type requestID struct {
-		rank wire.Rank
-		tid  wire.Tid
-	}
 	applied := map[requestID]bool{}
 	for _, s := range r.Sessions.All() {
 		if rank := r.of(s); rank.known() {
@@ -139,8 +136,14 @@ func (r *Resumption) recordLostChange(o *op.Op, processes *author.Processes, cha
 	if named != nil {
 		where = path.Join(named.Path(), name)
 	}
-	n := r.Replies.Lost(o, change, loss.Entry{Path: where, Cause: errNotConfirmed, FailsSyncs: true})
-	r.Env.Losses.Stop(n, openForWriting(file), processes, nil)
+	x := loss.Entry{Path: where, Cause: errNotConfirmed, FailsSyncs: true}
+	if r.withheld[requestID{change.Rank, change.Tid}] {
+		x = loss.Entry{Path: where, Cause: errWithheld}
+	}
+	n := r.Replies.Lost(o, change, x)
+	if x.FailsSyncs {
+		r.Env.Losses.Stop(n, openForWriting(file), processes, nil)
+	}
 	if named != nil {
 		r.unnamed = append(r.unnamed, unnamedLoss{number: n, in: named, name: name})
 	}

@@ -28,6 +28,7 @@ type Resumption struct {
 	ranks        map[*session.Session]*resumedRank
 	inFlight     []*mountstate.Progress
 	inherited    []mountstate.Message
+	withheld     map[requestID]bool // of inherited
 	open, mapped []wire.Ino
 	unnamed      []unnamedLoss
 }
@@ -69,6 +70,9 @@ func (r *Resumption) Connect(ctx context.Context, inFlight []*mountstate.Progres
 	}
 	r.inFlight = inFlight
 	r.inherited = inherited
+	if r.hasLostData() {
+		r.withheld = deletionsToWithhold(inherited)
+	}
 	for in := range r.Inodes.All {
 		if in.Used() {
 			r.open = append(r.open, in.Ino)

@@ -214,7 +214,7 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 		w.Env.Reached.Note(f.by, f.at)
 		in.Cap.NoteProgress()
 	} else {
-		in.LoseWrites(uint64(n), err, in.Writers()...)
+		in.LoseWrites(uint64(n), err, in.WritersSince(0)...)
 		if err == syscall.ENOSPC {
 			w.full.Store(true)
 		}

@@ -77,7 +77,7 @@ func waitsIn(thread uint32, calls []int) bool {
 	return false
 }
 
-// WaitsForOFDLock reports whether a thread waits in F_OFD_SETLKW. The safe answer is false: the lock then
+// WaitsForOFDLock reports whether a thread waits in F_OFD_SETLKW or F_OFD_SETLK. The safe answer is false: the lock then
 // counts as its process's. Final is false if a later look may tell more.
 func WaitsForOFDLock(thread uint32) (ofd, final bool) {
 	line, running := readCall(thread)
@@ -89,7 +89,7 @@ func WaitsForOFDLock(thread uint32) (ofd, final bool) {
 		return false, !running
 	}
 	command, err := strconv.ParseUint(string(bytes.Fields(line)[2]), 0, 64)
-	return err == nil && uint32(command) == unix.F_OFD_SETLKW, true
+	return err == nil && (uint32(command) == unix.F_OFD_SETLKW || uint32(command) == unix.F_OFD_SETLK), true
 }
 
 // readCall returns a thread's line of /proc/PID/syscall, or nil if it shows no call.

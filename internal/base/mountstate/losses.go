@@ -24,6 +24,8 @@ type Loss struct {
 	By    Program
 	Owner uint32 // of the file
 	Errno uint32 // 0: EIO
+	// Spared is a process that has lost a lock too. Stops does not apply to it or its descendants. It may be 0.
+	Spared uint32
 
 	OfHost       bool // By.Session is a session of this host
 	SessionEnded bool

@@ -147,6 +147,7 @@ type Holder struct {
 	Opener               uint32 // the thread that has opened the file
 	Flock                bool
 	Lost                 bool // the program may change nothing
+	OFD                  bool // the owner is known to be an open file; padding before version 0.7.0
 }
 
 // Stop is a program that has lost a change, as version 0.6.0 records it. A successor turns it into a Loss.

@@ -1,0 +1,107 @@
+package holders
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// The kernel does not say whose stores it writes back. A holder may have inherited its mapping, or the file for
+// it, from a process that has no lock. So a lost lock keeps a list of the files that its holders can store to.
+
+// GuardsPages reports whether the write-back of a file may carry stores of a program that has lost a lock.
+func (r *Registry) GuardsPages(ino wire.Ino) bool {
+	if !r.AnyLost() {
+		return false
+	}
+	var search Search
+	for _, l := range r.all() {
+		if r.writableFilesOf(l, &search)[ino] {
+			return true
+		}
+	}
+	return false
+}
+
+// writableFilesOf examines the holders only once. What they open later has them as its opener.
+func (r *Registry) writableFilesOf(l *lostLock, search *Search) map[wire.Ino]bool {
+	r.mu.Lock()
+	files := l.writable
+	r.mu.Unlock()
+	if files != nil || r.state == nil {
+		return files
+	}
+	files = map[wire.Ino]bool{}
+	for pid := range search.withDescendants(r.holdersOf(l, search)) {
+		for _, ino := range search.writableFiles(pid, r.state.Dev) {
+			files[ino] = true
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l.writable = files
+	return files
+}
+
+func (s *Search) withDescendants(holders []author.Author) map[uint32]bool {
+	var queue []uint32
+	for _, holder := range holders {
+		if s.processes.Runs(holder) {
+			queue = append(queue, holder.Thread)
+		}
+	}
+	if s.children == nil && len(queue) > 0 {
+		s.children = s.processes.Children()
+	}
+	found := map[uint32]bool{}
+	for ; len(queue) > 0; queue = queue[1:] {
+		if pid := queue[0]; !found[pid] {
+			found[pid] = true
+			queue = append(queue, s.children[pid]...)
+		}
+	}
+	return found
+}
+
+// writableFiles lists the files of the mount that a process has mapped for shared stores, or could map so.
+func (s *Search) writableFiles(pid uint32, dev uint64) []wire.Ino {
+	if files, known := s.writable[pid]; known {
+		return files
+	}
+	files, _ := inTime(func() []wire.Ino { return mappedFiles(pid, dev) })
+	for _, d := range descriptorsOf(pid, dev) {
+		// The mode of the link shows how the file was opened.
+		const readWrite = unix.S_IRUSR | unix.S_IWUSR
+		var link unix.Stat_t
+		if unix.Lstat(fmt.Sprintf("/proc/%d/fd/%d", pid, d.fd), &link) == nil && link.Mode&readWrite == readWrite {
+			files = append(files, d.ino)
+		}
+	}
+	if s.writable == nil {
+		s.writable = map[uint32][]wire.Ino{}
+	}
+	s.writable[pid] = files
+	return files
+}
+
+func mappedFiles(pid uint32, dev uint64) (files []wire.Ino) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+	if err != nil {
+		return nil // it has ended, or is hidden
+	}
+	for line := range strings.Lines(string(text)) {
+		var addresses, rights, offset string
+		var major, minor uint32
+		var ino uint64
+		_, err := fmt.Sscanf(line, "%s %s %s %x:%x %d", &addresses, &rights, &offset, &major, &minor, &ino)
+		if err == nil && unix.Mkdev(major, minor) == dev && strings.Contains(rights, "w") && strings.HasSuffix(rights, "s") {
+			files = append(files, wire.Ino(ino))
+		}
+	}
+	return files
+}
