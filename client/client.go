@@ -203,6 +203,7 @@ func (c *Client) ForceLazyIO(on bool) { c.env.Exclusively(func(*op.Op) { c.files
 // is mounted, Close fails like Sync for a loss that no call has reported.
 func (c *Client) Close(ctx context.Context) error {
 	defer c.abandon()
+	lostBefore := c.env.Losses.Failures()
 	err := c.files.Flush(ctx)
 	o := c.env.BeginExclusive(nil)
 	defer o.End()
@@ -232,7 +233,8 @@ func (c *Client) Close(ctx context.Context) error {
 			err = s.AwaitClosed(ctx, o)
 		}
 	}
-	if err != nil || c.env.State != nil { // the unmount has reported a mount's earlier losses
+	// The unmount has reported a mount's earlier losses.
+	if err != nil || c.env.State != nil && c.env.Losses.Failures() == lostBefore {
 		return err
 	}
 	return c.env.Losses.Vouch(owner(), true)

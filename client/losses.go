@@ -21,23 +21,19 @@ func owner() loss.Asker {
 	return loss.Asker{Author: author.Author{UID: uint32(os.Geteuid())}, Admin: true}
 }
 
-func askerOf(o *op.Op) loss.Asker { return o.Asker(permission.Administers(o)) }
+// askerOf counts the host's root as an administrator even if the key squashes it: the ledger belongs to the host.
+func askerOf(o *op.Op) loss.Asker { return o.Asker(permission.Administers(o) || o.IsSquashedAdmin()) }
 
-// Flush makes everything durable that this client has. It fails for what could not be written, but not for
-// earlier losses.
+// Flush waits until everything that this client has is durable, or is recorded as lost.
 func (c *Client) Flush(ctx context.Context) error { return c.files.Flush(ctx) }
 
-// Sync is Flush that also fails for earlier losses. A client without a mount reports each loss once. On a
+// Sync is Flush that fails if anything is lost. A client without a mount reports each loss once. On a
 // mount, the error lasts until the loss is accepted or its author's session has ended.
 func (c *Client) Sync(ctx context.Context) error {
-	err := c.files.Flush(ctx)
-	if ctx.Err() != nil && err != nil {
+	if err := c.files.Flush(ctx); err != nil {
 		return err
 	}
-	if lost := c.env.Losses.Vouch(owner(), true); lost != nil {
-		return lost
-	}
-	return err
+	return c.env.Losses.Vouch(owner(), true)
 }
 
 // Vouch follows a Flush for one of a mount's users. It fails if that user has lost changes. With tell, the

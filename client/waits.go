@@ -186,7 +186,7 @@ func (c *Client) dirtyFiles(o *op.Op) (n int) {
 func (c *Client) Stats() Stats {
 	defer c.env.Begin(nil).End()
 	used, peak := c.data.Budget.Used()
-	lost, _ := c.env.Losses.Failures()
+	lost := c.env.Losses.Failures()
 	return Stats{used.Bytes, used.Flying, c.data.Files.Len(), c.data.Budget.Seq(), c.data.Through.Load(),
 		c.data.Flights.Load(), lost, used.Memory, peak, c.kernel.BaseBytes()}
 }

@@ -230,7 +230,7 @@ func TestOneAnswerEach(t *testing.T) {
 	<-ended
 }
 
-func (s *scripted) syncAll(h *fuse.InHeader) fuse.Status {
+func (s *scripted) syncfs(h *fuse.InHeader) fuse.Status {
 	if h.Unique == 4 {
 		return fuse.OK
 	}

@@ -70,3 +70,18 @@ func TestUnmountListsTheLossesThatNobodyHasAccepted(t *testing.T) {
 		t.Errorf("umount prints %q and ends with %v; a stat on the mount then returns %v", out, err, statErr)
 	}
 }
+
+func TestSquashedRootAcceptsEverybodysLosses(t *testing.T) {
+	harness.Need(t, "getfattr")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	must(t, os.Chmod(c.Mount(), 0o777))
+	key := createKey(c, "node", "--root-squash")
+	s := survivor{Cluster: c, mnt: c.Mount("--conf", key, "-o", "restart,allow_other", "--dirty-expire", "1m")}
+	author := userShell(t, s.mnt, "2001")
+	author("seq 9999 >original && capstan sync . && exec 8>copy && cat original >&8", "ok")
+	s.crash(t)
+	author("! cmp original copy", "ok")
+	author("capstan sync .", "capstan lost")
+	startInterpreter(t, s.mnt, "bash")("getfattr -n ceph.mount.accept_all .", "ok")
+	author("capstan sync . && rm original", "ok")
+}

@@ -2,8 +2,6 @@ package fileio
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/dirtystate"
@@ -76,16 +74,11 @@ func (f *Files) AnnouncePages(o *op.Op, in *inode.Inode) error {
 	return f.Caps.Need(o, in, nil, caps.FileWr)
 }
 
-// ErrLostInFlush says that a Flush has come to its end, but some changes were lost on the way.
-var ErrLostInFlush = errors.New("client: sync: some writes are lost")
-
-// Flush makes everything durable that the client has. It fails for what is lost meanwhile, but not for earlier
-// losses: the caller asks the ledger about those.
+// Flush waits until everything that the client has is durable, or is recorded as lost.
 func (f *Files) Flush(ctx context.Context) error {
 	o := f.Env.Begin(&op.Caller{Cancel: ctx.Done()})
 	defer o.End()
-	before, _ := f.Env.Losses.Failures()
-	err := f.Sessions.AcrossEvictions(o, func() error {
+	return f.Sessions.AcrossEvictions(o, func() error {
 		if err := f.Data.SettleAll(o, func(*inode.Inode) bool { return true }); err != nil {
 			return err
 		}
@@ -97,8 +90,4 @@ func (f *Files) Flush(ctx context.Context) error {
 		}
 		return f.Sessions.AwaitSafe(o, (*session.Session).Unsafe)
 	})
-	if lost, cause := f.Env.Losses.Failures(); err == nil && lost > before {
-		return fmt.Errorf("%w: %w", ErrLostInFlush, cause)
-	}
-	return err
 }

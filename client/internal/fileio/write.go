@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -28,6 +29,18 @@ type WriteFlags struct {
 
 // Write writes under Fb into the buffer, and otherwise to every in-sync replica.
 func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
+	err := f.write(o, h, data, off, fl)
+	if err != nil && fl.FromMmap { // the stores have succeeded, and the kernel does not try again
+		by := h.Mapper()
+		if h.Inode.Use.Opens().ReadWrite > 1 { // the kernel may have chosen another program's handle
+			by.UID = author.AnyUser
+		}
+		h.Inode.LoseWrites(uint64(len(data)), err, by)
+	}
+	return err
+}
+
+func (f *Files) write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
 	in, who := h.Inode, usage.ActorOf(o)
 	o.Through(h)
 	err := cmp.Or(h.Writable(), usable(h))
@@ -253,7 +266,7 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 		switch room, ok, admitErr := f.Data.Admit(o, in, r); {
 		case !ok:
 			err = admitErr
-		case !f.AdmitPages(o, in, r):
+		case in.AdmitData(o, r) != nil:
 			f.Data.Cancel(room)
 			return op.ErrLost
 		case room.Granted && f.Data.MayBuffer(in) && r.End <= in.Cap.MaxSize():
@@ -272,15 +285,6 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 		}
 	}
 	return err
-}
-
-// AdmitPages is Inode.AdmitData for a write-back. A refusal is a loss, since the stores have succeeded.
-func (f *Files) AdmitPages(o *op.Op, in *inode.Inode, r extent.Range) bool {
-	err := in.AdmitData(o, r)
-	if err != nil {
-		in.LoseWrites(r.Len(), err, o.Intent().By)
-	}
-	return err == nil
 }
 
 // StoredPages records the time of a write-back that has reached the OSDs.

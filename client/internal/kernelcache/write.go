@@ -164,7 +164,6 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		return err
 	}
 	if m.Lost() && !m.Bases.Covers(off, data) {
-		in.LoseWrites(uint64(len(data)), op.ErrLost, o.Intent().By)
 		return op.ErrLost
 	}
 	in.Use.BeginWrite() // the changes are valid for the caps of this moment
@@ -214,8 +213,8 @@ func (c *Cache) writeChanges(o *op.Op, in *inode.Inode, off uint64, s objio.Span
 			return err
 		}
 	}
-	if !c.files.AdmitPages(o, in, r) {
-		return op.ErrLost
+	if err := in.AdmitData(o, r); err != nil {
+		return err
 	}
 	life := c.inodes.Sessions.Life
 	err = storeChanges(s, changes, func(ops ...wire.ObjOp) ([]wire.ObjResult, error) {

@@ -55,14 +55,13 @@ type Ledger struct {
 	anyUnreported atomic.Bool
 	anyStop       atomic.Bool
 
-	mu          lock.Leaf
-	mirror      *mountstate.Table[mountstate.Loss]
-	records     []*record // by number
-	last        uint64    // the highest number so far
-	announced   uint64    // by earlier processes, up to this number
-	omitted     uint64    // listed losses that have no record any more
-	failures    uint64    // counts the losses of this process that fail syncs
-	lastFailure error
+	mu        lock.Leaf
+	mirror    *mountstate.Table[mountstate.Loss]
+	records   []*record // by number
+	last      uint64    // the highest number so far
+	announced uint64    // by earlier processes, up to this number
+	omitted   uint64    // listed losses that have no record any more
+	failures  uint64    // counts the losses of this process that fail syncs
 
 	// These follow from the records.
 	unreported map[wire.Ino][]*record
@@ -79,7 +78,6 @@ func (l *Ledger) Add(e Entry) Number {
 	defer l.mu.Unlock()
 	if e.FailsSyncs {
 		l.failures++
-		l.lastFailure = e.Cause
 	}
 	if latest := l.recordsOf(Number(l.last)); continues(e, latest) {
 		latest[0].Bytes += e.Bytes
@@ -195,11 +193,11 @@ func (l *Ledger) Rename(n Number, path string) {
 	}
 }
 
-// Failures counts the losses of this process that fail syncs, and returns the last cause.
-func (l *Ledger) Failures() (uint64, error) {
+// Failures counts the losses of this process that have made a sync fail.
+func (l *Ledger) Failures() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.failures, l.lastFailure
+	return l.failures
 }
 
 // Any reports whether anything was lost.

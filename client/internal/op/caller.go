@@ -1,6 +1,8 @@
 package op
 
 import (
+	"golang.org/x/sys/unix"
+
 	"github.com/capstan-fs/capstan/client/internal/readahead"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -66,6 +68,11 @@ func (o *Op) Creds() perm.Creds {
 		return perm.Assumed(o.UID, o.GID)
 	}
 	return perm.OfThread(o.PID, o.UID, o.GID)
+}
+
+// IsSquashedAdmin reports whether Squash has taken CAP_SYS_ADMIN from the host's root.
+func (o *Op) IsSquashedAdmin() bool {
+	return o.squashed && o.hostUID == 0 && perm.OfThread(o.PID, o.hostUID, o.hostGID).Capable(unix.CAP_SYS_ADMIN)
 }
 
 // Restricted reports whether ownership limits the caller.

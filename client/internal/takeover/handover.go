@@ -71,14 +71,10 @@ func (m *Mount) awaitNames(ctx context.Context, until int64) error {
 }
 
 func (m *Mount) sync(ctx context.Context) error {
-	switch err := m.Files.Flush(ctx); {
-	case ctx.Err() != nil:
-		return ErrUnflushed
-	case errors.Is(err, fileio.ErrLostInFlush): // the successor gets the ledger
-		return nil
-	default:
+	if err := m.Files.Flush(ctx); ctx.Err() == nil {
 		return err
 	}
+	return ErrUnflushed
 }
 
 func (m *Mount) resumable() error {

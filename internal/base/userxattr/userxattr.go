@@ -9,7 +9,7 @@ const (
 	// Sync, of any inode, reads as "1" once all earlier changes through the mount are durable. It fails if
 	// the reader has lost changes.
 	Sync = "ceph.mount.sync"
-	// Flush is Sync that does not fail for earlier losses.
+	// Flush is Sync that does not fail for losses.
 	Flush = "ceph.mount.flush"
 	// Lost, of a directory, is the JSON of what the mount has lost of the caller's changes below it.
 	Lost = "ceph.mount.lost"

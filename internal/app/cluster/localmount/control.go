@@ -3,7 +3,6 @@ package localmount
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
@@ -102,19 +102,20 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 	}
 	kernelErr := unix.Syncfs(int(f.Fd()))
 	_ = f.Close()
-	if kernelErr != nil && !errors.Is(kernelErr, unix.EIO) { // after EIO, the mount can tell more
-		return nil, fmt.Errorf("syncfs %s: %w", path, kernelErr)
-	}
 	var result json.RawMessage
 	if m.HasControlSocket() {
 		result, err = admin.Call(ctx, ControlSocket(m.Dev), "sync", nil)
 	} else {
 		result, err = m.syncThrough(path)
 	}
-	if err == nil && kernelErr != nil {
-		return nil, errNotSynced
+	if err != nil || kernelErr == nil {
+		return result, err
 	}
-	return result, err
+	// The kernel reports anybody's failed write-back. From version 0.7.0 the mount knows whose it was.
+	if _, err := ReadJSON[int](path, userxattr.Flush); err != nil {
+		return nil, fmt.Errorf("syncfs %s: %w", path, kernelErr)
+	}
+	return result, nil
 }
 
 // SyncRequest is the optional argument of the control command "sync". Mounts before version 0.7.0 ignore it.

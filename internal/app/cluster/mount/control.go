@@ -73,7 +73,7 @@ func (m *Mounted) sync(args json.RawMessage) (any, error) {
 	defer cancel()
 	sync := m.client.Sync
 	if request.FlushOnly {
-		sync = m.client.Flush
+		sync = m.flush
 	}
 	switch err := sync(ctx); {
 	case errors.Is(err, client.ErrUnaccepted):
@@ -82,6 +82,15 @@ func (m *Mounted) sync(args json.RawMessage) (any, error) {
 		return nil, fmt.Errorf("%s: %w", m.Point, err)
 	}
 	return localmount.Synced{Mountpoint: m.Point, Millis: float64(time.Since(began).Microseconds()) / 1000}, nil
+}
+
+// flush fails for what it loses itself, but not for earlier losses.
+func (m *Mounted) flush(ctx context.Context) error {
+	before := m.client.Stats().Losses
+	if err := m.client.Flush(ctx); err != nil || m.client.Stats().Losses == before {
+		return err
+	}
+	return errors.New("some changes could not be written: see `capstan lost`")
 }
 
 // statusReply answers the control command "status".
