@@ -43,7 +43,7 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 		must(t, syscall.Kill(old.PID, syscall.SIGKILL))
 		s.processAfter(t, old.Generation)
 
-		if err := <-done; err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.EIO) {
+		if err := <-done; err != nil && !errors.Is(err, io.EOF) {
 			t.Fatal(err)
 		}
 		if zeros := bytes.Count(data, []byte{0}); zeros > 0 {

@@ -129,10 +129,7 @@ func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 	if err != nil || uint64(len(data)) == r.Len() {
 		return data, err
 	}
-	// A READ that waited through a crash is older than the successor's notifications. The kernel would
-	// ignore where it ends (S3), and show zeros in place of the lost bytes. The next read asks for the size.
-	if n := c.notifier; n != nil && c.pager != nil && k.CountsLostBytes(r.Off+uint64(len(data))) {
-		o.Unlocked(func() { n.Attrs(in.Ino) })
+	if c.pager != nil && k.RefusesShortRead(r, r.Off+uint64(len(data))) {
 		return nil, op.ErrLost
 	}
 	// The kernel takes where a reply ends for the end of the file, unless it has heard of another end

@@ -39,7 +39,7 @@ type State[Dir any] struct {
 func (k *State[Dir]) Restore(saved *mountstate.Inode) {
 	*k = State[Dir]{lookups: saved.Lookups, known: saved.Cached || saved.Mapped, pages: saved.Cached,
 		oldPages: saved.Cached, maxSize: saved.Size, behind: true}
-	k.size.lost = saved.Unsynced
+	k.AfterOutage()
 	k.Auth.change(true)
 }
 

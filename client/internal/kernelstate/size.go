@@ -1,6 +1,11 @@
 package kernelstate
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // The kernel may ignore the size in a reply (S1). So the client keeps an upper bound of the kernel's
 // size, and lowers it only when the kernel has surely adopted a smaller one.
@@ -9,13 +14,18 @@ import "github.com/capstan-fs/capstan/wire"
 type sizeDoubts struct {
 	short     bool   // the file has grown
 	unknown   bool   // after a takeover or a short READ, or beside a truncation
-	lost      bool   // it may count bytes that have died with the previous mount process
+	outage    bool   // the file may have shrunk while a READ waited through a crash or an outage
 	stuckAt   uint64 // the upper bound when it could not be lowered
 	adoptions uint32
 	// The thread that may still be applying the reply to its truncation, and since when.
 	truncater   uint32
 	truncatedAt int64
+
+	refused []extent.Range // by RefusesShortRead
 }
+
+// maxRefused limits those ranges.
+const maxRefused = 256
 
 // ShownSize is the size in the last reply.
 func (k *State[Dir]) ShownSize() uint64 { return k.shownSize }
@@ -89,7 +99,6 @@ func (k *State[Dir]) BeginShrink() Shrink { return Shrink{k.maxSize, k.size.adop
 func (k *State[Dir]) EndShrink(s Shrink) {
 	if k.size.adoptions == s.adoptions {
 		k.size.unknown = false
-		k.size.lost = false
 		k.size.stuckAt = s.from
 	}
 }
@@ -103,8 +112,24 @@ func (k *State[Dir]) Adopted(seen, size uint64) {
 	k.size = sizeDoubts{short: seen < size, adoptions: k.size.adoptions + 1}
 }
 
-// CountsLostBytes reports whether the kernel may expect data after end that a crash has lost.
-func (k *State[Dir]) CountsLostBytes(end uint64) bool { return k.size.lost && end < k.maxSize }
+// AfterOutage records that the kernel's READs may be older than the notifications that follow a lapse, an
+// eviction or a takeover.
+func (k *State[Dir]) AfterOutage() {
+	k.size.outage = true
+	k.size.refused = nil
+}
+
+// RefusesShortRead reports whether a READ must fail that has found the file's end. If the READ is older than a
+// notification, the kernel ignores that end (S3), and shows zeros up to its old size. After a failure it asks for
+// each page again. Such a READ is newer than the failure, and so may be answered.
+func (k *State[Dir]) RefusesShortRead(r extent.Range, end uint64) bool {
+	s := &k.size
+	if !s.outage || end >= k.maxSize || slices.ContainsFunc(s.refused, r.Overlaps) {
+		return false
+	}
+	s.refused = append(s.refused[max(len(s.refused)+1-maxRefused, 0):], r)
+	return true
+}
 
 // ReadEndedAt records a READ of a thread that got less than it asked for. The kernel takes that for the
 // end of the file, but may also ignore it (S3).

@@ -66,6 +66,7 @@ func (r *Recovery) Lapsed(s *session.Session, stale bool) {
 	for in := range r.Inodes.All {
 		if in.At == s {
 			r.Caps.Void(in, stale)
+			in.Kernel.AfterOutage()
 		}
 	}
 }
@@ -162,6 +163,7 @@ func (r *Recovery) Evicted(o *op.Op, inherit bool) {
 		in.ForgetTruncations()
 		in.Inline.EndSend()
 		in.Changes.Evicted()
+		in.Kernel.AfterOutage()
 		in.Save()
 		if in.Kernel.Known() || in.Kernel.AttrsUntil() != 0 {
 			trusted = append(trusted, in)
