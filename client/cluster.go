@@ -68,7 +68,9 @@ func (m *netCluster) Changed() <-chan struct{} {
 func (m *netCluster) Dial(ctx context.Context, addr string, self wire.Instance, r Receiver) (Link, error) {
 	ctx, cancel := m.cfg.Maps.WhileRankAt(ctx, addr)
 	defer cancel()
-	c, err := msgr.DialSession(ctx, m.cfg.Net, addr, msgr.Peer{Instance: self, Cluster: m.cfg.Cluster}, &frames{r: r}, msgr.Options{Log: m.cfg.Log})
+	// A deletion must not arrive after the process has died with the copy that preceded it.
+	options := msgr.Options{Log: m.cfg.Log, DiscardAtDeath: true}
+	c, err := msgr.DialSession(ctx, m.cfg.Net, addr, msgr.Peer{Instance: self, Cluster: m.cfg.Cluster}, &frames{r: r}, options)
 	if err != nil {
 		return nil, err
 	}

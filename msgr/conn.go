@@ -345,6 +345,9 @@ func (c *Conn) Close() {
 		c.sess.cancel()
 	}
 	if l != nil {
+		if c.opt.DiscardAtDeath {
+			l.discardAtClose(false)
+		}
 		c.breakLink(l, ErrClosed)
 	} else if c.sess != nil && !c.sess.dialed {
 		go c.finish(ErrClosed) // nobody reads; the handler may hold its lock just now

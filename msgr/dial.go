@@ -61,6 +61,9 @@ func connect(ctx context.Context, net Network, addr string, self Peer, opt Optio
 		return nil, nil, fmt.Errorf("msgr: dial %s: %w", addr, err)
 	}
 	l := newLink(nc)
+	if opt.DiscardAtDeath {
+		l.discardAtClose(true)
+	}
 	hello, err := greet(ctx, l, self, opt, sh)
 	if err != nil {
 		nc.Close()

@@ -23,6 +23,10 @@ type Options struct {
 	Screen       Screen        // of a server; nil: every peer and frame passes
 	Log          zerolog.Logger
 
+	// DiscardAtDeath makes the kernel drop what it has not delivered when the dialling process dies. Otherwise
+	// it goes on sending that, for minutes if the peer is out of reach.
+	DiscardAtDeath bool
+
 	// Relay, if set on a server, opens the onward stream for a peer that dials with Relayed. The Conn
 	// only describes that peer. The peer is told the error.
 	Relay func(context.Context, *Conn) (net.Conn, error)

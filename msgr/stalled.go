@@ -115,8 +115,19 @@ func untilCheck(now time.Duration) time.Duration {
 // long after its copy on the next stream.
 func (c *Conn) abandon(l *link) {
 	c.opt.Log.Info().Stringer("peer", c.peer).Err(errDeadStream).Msg("giving up a TCP stream")
-	_ = l.socket().SetLinger(0) // fails if the socket is closed already
+	l.discardAtClose(true)
 	c.breakLink(l, errDeadStream)
+}
+
+// discardAtClose chooses whether the end of a TCP stream drops what the kernel has not delivered.
+func (l *link) discardAtClose(discard bool) {
+	seconds := -1
+	if discard {
+		seconds = 0
+	}
+	if socket := l.socket(); socket != nil {
+		_ = socket.SetLinger(seconds) // fails if the socket is closed already
+	}
 }
 
 func (c *Conn) currentLink() *link {

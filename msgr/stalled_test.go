@@ -25,6 +25,10 @@ func (h heldFrames) Frames(_ *Conn, batch []Frame) {
 
 // sessionOverTCP returns both ends of a session. Both deliver to got.
 func sessionOverTCP(t *testing.T) (dialled, accepted *Conn, got heldFrames) {
+	return sessionWith(t, Options{})
+}
+
+func sessionWith(t *testing.T, opt Options) (dialled, accepted *Conn, got heldFrames) {
 	l, err := TCP().Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +40,7 @@ func sessionOverTCP(t *testing.T) (dialled, accepted *Conn, got heldFrames) {
 		return got
 	}, zerolog.Nop())
 	t.Cleanup(server.Close)
-	dialled, err = DialSession(t.Context(), TCP(), server.Addr(), Peer{}, got, Options{})
+	dialled, err = DialSession(t.Context(), TCP(), server.Addr(), Peer{}, got, opt)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,5 +110,27 @@ func TestChecksOfAllStreamsCoincide(t *testing.T) {
 		if (now+wait)%watchEvery != 0 || (wait-watchEvery).Abs() > watchEvery/2 {
 			t.Fatalf("at %v the next check is in %v", now, wait)
 		}
+	}
+}
+
+func TestOnlyACloseDeliversWhatTheKernelStillHolds(t *testing.T) {
+	dialled, _, _ := sessionWith(t, Options{DiscardAtDeath: true})
+	raw, err := dialled.currentLink().socket().SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var socket int
+	var dupErr error
+	if err := errors.Join(raw.Control(func(fd uintptr) { socket, dupErr = unix.Dup(int(fd)) }), dupErr); err != nil {
+		t.Fatal(err)
+	}
+	atDeath, firstErr := unix.GetsockoptLinger(socket, unix.SOL_SOCKET, unix.SO_LINGER)
+	dialled.Close()
+	atClose, secondErr := unix.GetsockoptLinger(socket, unix.SOL_SOCKET, unix.SO_LINGER)
+	if err := errors.Join(firstErr, secondErr, unix.Close(socket)); err != nil {
+		t.Fatal(err)
+	}
+	if *atDeath != (unix.Linger{Onoff: 1}) || atClose.Onoff != 0 {
+		t.Errorf("SO_LINGER is %+v while the connection is open, and %+v at its close", atDeath, atClose)
 	}
 }
