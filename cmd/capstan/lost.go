@@ -89,7 +89,7 @@ func readLosses(ctx context.Context, m *localmount.Info, given string) (report c
 
 // askLosses leaves the mount some time, since that may have to examine all processes.
 func askLosses(ctx context.Context, m *localmount.Info) (report client.LossReport, _ error) {
-	const patience = 10 * time.Second
+	const patience = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	text, err := admin.Call(ctx, localmount.ControlSocket(m.Dev), "lost", nil)

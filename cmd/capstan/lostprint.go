@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -42,13 +41,11 @@ func printLosses(cmd *cobra.Command, mountpoint string, report client.LossReport
 			err = errors.Join(err, lineErr)
 		}
 	}
-	if !accepting && slices.ContainsFunc(report.Losses, failsSync) {
+	if !accepting && report.Pending > 0 {
 		cmd.PrintErrln("Your syncs on this mount fail. Check these files, and then run `capstan lost --accept`.")
 	}
 	return err
 }
-
-func failsSync(l client.Loss) bool { return l.FailsSync }
 
 func printLossTable(out io.Writer, mountpoint string, losses []client.Loss) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)

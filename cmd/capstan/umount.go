@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -36,7 +37,7 @@ type unmounter struct {
 	cmd       *cobra.Command
 	dir       string
 	point     string
-	losses    []client.Loss
+	report    client.LossReport
 	unflushed bool
 }
 
@@ -45,13 +46,13 @@ func (u *unmounter) warn(err error) {
 	u.unflushed = true
 }
 
-// unmount first asks for the losses. A mount that does not answer is unmounted without them.
+// unmount first asks for the losses. A mount whose process is gone has none to list.
 func (u *unmounter) unmount(how localmount.UnmountMode) error {
-	var report client.LossReport
-	m, err := localmount.At(u.dir)
-	if err == nil && m != nil && localmount.Ask(u.cmd.Context(), localmount.ControlSocket(m.Dev), "lost", &report) == nil {
+	if m, err := localmount.At(u.dir); err == nil && m != nil {
 		u.point = m.Point
-		u.losses = slices.DeleteFunc(report.Losses, func(l client.Loss) bool { return !l.FailsSync })
+		if u.report, err = askLosses(u.cmd.Context(), m); errors.Is(err, context.DeadlineExceeded) {
+			u.warn(fmt.Errorf("the mount does not say what it has lost: %w", err))
+		}
 	}
 	return localmount.Unmount(u.dir, how)
 }
@@ -60,9 +61,10 @@ func (u *unmounter) result(err error) error {
 	switch {
 	case err != nil:
 		return err
-	case len(u.losses) > 0:
-		lost := fmt.Errorf("%s is unmounted, but the listed changes were lost", u.point)
-		return errors.Join(printLossTable(u.cmd.OutOrStdout(), u.point, u.losses), lost)
+	case u.report.Pending > 0:
+		listed := slices.DeleteFunc(u.report.Losses, func(l client.Loss) bool { return !l.FailsSync })
+		lost := fmt.Errorf("%s is unmounted, but changes were lost (%d in all); the mount's log has each", u.point, u.report.Pending)
+		return errors.Join(printLossTable(u.cmd.OutOrStdout(), u.point, listed), lost)
 	case u.unflushed:
 		return fmt.Errorf("%s is unmounted, but its last changes may be lost", u.dir)
 	}

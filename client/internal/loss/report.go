@@ -41,6 +41,8 @@ type Report struct {
 	Losses  []Loss `json:"losses"`
 	Omitted uint64 `json:"omitted"`          // older ones
 	Others  uint64 `json:"others,omitempty"` // of other users, or at unknown places, which the caller may not see
+	// Pending counts the losses that fail a sync of the reader, also those that are omitted.
+	Pending uint64 `json:"pending,omitempty"`
 	// Stopped lists the programs that get EIO because of a loss.
 	Stopped []Stopped `json:"stopped,omitempty"`
 }
@@ -74,7 +76,7 @@ func (r Report) Latest(n int) Report {
 
 // Below selects the losses at or below a path, and makes their paths begin there.
 func (r Report) Below(dir string) Report {
-	selected := Report{Losses: []Loss{}, Omitted: r.Omitted, Others: r.Others}
+	selected := Report{Losses: []Loss{}, Omitted: r.Omitted, Others: r.Others, Pending: r.Pending}
 	for _, x := range r.Losses {
 		if rest, isBelow := below(dir, x.Path); isBelow {
 			x.Path = rest
@@ -120,6 +122,9 @@ func (l *Ledger) Report(reader Asker, locks []holders.Stopped) Report {
 		case first.Owner == reader.UID || slices.ContainsFunc(authors, func(r *record) bool { return r.concerns(reader) }):
 			x := first.listed()
 			x.FailsSync = slices.ContainsFunc(authors, func(r *record) bool { return r.failsSyncOf(reader) })
+			if x.FailsSync {
+				report.Pending++
+			}
 			report.Losses = append(report.Losses, x)
 		default:
 			report.Others++
