@@ -72,7 +72,7 @@ func (c *Client) BeforeClose(k *Caller, f *File) error {
 		return err
 	}
 	o.Unlock(0)
-	return c.kernel.BeforeLostLockEnds(o)
+	return c.kernel.WriteBackMappings(o)
 }
 
 // CloseError is what close(2) reports: that something is lost which was written while f was open for

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"os"
@@ -18,22 +19,40 @@ var ErrUnaccepted = loss.ErrUnaccepted
 
 // owner stands for the user who runs the client. All of its losses concern that user.
 func owner() loss.Asker {
-	return loss.Asker{Author: author.Author{UID: uint32(os.Geteuid())}, Admin: true}
+	uid := uint32(os.Geteuid())
+	return loss.Asker{Author: author.Author{UID: uid}, User: uid, Admin: true}
 }
 
 // askerOf counts the host's root as an administrator even if the key squashes it: the ledger belongs to the host.
 func askerOf(o *op.Op) loss.Asker { return o.Asker(permission.Administers(o) || o.IsSquashedAdmin()) }
 
 // Flush waits until everything that this client has is durable, or is recorded as lost.
-func (c *Client) Flush(ctx context.Context) error { return c.files.Flush(ctx) }
+// That includes the stores to mappings.
+func (c *Client) Flush(ctx context.Context) error {
+	o := c.env.Begin(&Caller{Cancel: ctx.Done()})
+	err := c.kernel.WriteBackMappings(o)
+	o.End()
+	return cmp.Or(c.files.Flush(ctx), err)
+}
 
 // Sync is Flush that fails if anything is lost. A client without a mount reports each loss once. On a
 // mount, the error lasts until the loss is accepted or its author's session has ended.
 func (c *Client) Sync(ctx context.Context) error {
-	if err := c.files.Flush(ctx); err != nil {
+	if err := c.Flush(ctx); err != nil {
 		return err
 	}
 	return c.env.Losses.Vouch(owner(), true)
+}
+
+// SyncSession is Sync for one session of the user who runs the client. Other users' losses are no error.
+func (c *Client) SyncSession(ctx context.Context, session uint32) error {
+	if err := c.Flush(ctx); err != nil {
+		return err
+	}
+	asker := owner()
+	asker.Session = session
+	asker.Admin = false
+	return c.env.Losses.Vouch(asker, true)
 }
 
 // Vouch follows a Flush for one of a mount's users. It fails if that user has lost changes. With tell, the

@@ -46,7 +46,7 @@ func (noKernel) Getattr(_ *op.Op, in *inode.Inode) (Attr, error)                
 func (noKernel) WriteFailed(*op.Op, *inode.Inode, extent.Range)                 {}
 func (noKernel) BeforeFsync(*op.Op, *inode.Inode) error                         { return nil }
 func (noKernel) AfterLock(*op.Op, *inode.Inode) error                           { return nil }
-func (noKernel) BeforeLostLockEnds(*op.Op) error                                { return nil }
+func (noKernel) WriteBackMappings(*op.Op) error                                 { return nil }
 func (noKernel) BeforeUnlock(*op.Op) error                                      { return nil }
 
 func (noKernel) TrustRow(*op.Op, *inode.Inode, string, *inode.Inode, *int64) time.Duration { return 0 }

@@ -61,7 +61,7 @@ type kernelCache interface {
 	BeforeFsync(o *op.Op, in *inode.Inode) error
 	AfterLock(o *op.Op, in *inode.Inode) error
 	BeforeUnlock(o *op.Op) error
-	BeforeLostLockEnds(o *op.Op) error
+	WriteBackMappings(o *op.Op) error
 }
 
 // newClient connects the components. Each gets those below it, and the few calls that it makes upwards.

@@ -47,8 +47,9 @@ func (fs *fileSystem) syncByXattr(h *fuse.InHeader, name string) fuse.Status {
 }
 
 // syncfs serves SYNCFS. The kernel also sends it for sync(2) and at an unmount, and then drops the result.
+// `capstan sync` asks the mount again, and goes by the second answer.
 func (fs *fileSystem) syncfs(h *fuse.InHeader) fuse.Status {
-	return fs.syncAll(h, thread.SyncsFileSystem(h.Pid))
+	return fs.syncAll(h, thread.SyncsFileSystem(h.Pid) && !thread.Runs(h.Pid, "capstan"))
 }
 
 // flush makes all changes durable. It gives up if write-back stands still, or nobody waits any more.

@@ -1,11 +1,17 @@
 package integration
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 )
 
 const ioError = "Input/output error"
@@ -84,4 +90,44 @@ func TestSquashedRootAcceptsEverybodysLosses(t *testing.T) {
 	author("capstan sync .", "capstan lost")
 	startInterpreter(t, s.mnt, "bash")("getfattr -n ceph.mount.accept_all .", "ok")
 	author("capstan sync . && rm original", "ok")
+}
+
+func TestSyncWaitsForTheStoresToAMapping(t *testing.T) {
+	const size = 16 << 20
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("--dirty-expire", "1m")}
+	// Neither starts a child, whose close of the inherited file would write the pages back.
+	for i, sync := range []func() error{
+		func() error { _, err := localmount.Sync(t.Context(), s.mnt); return err },
+		func() error { _, err := unix.Getxattr(s.mnt, userxattr.Sync, make([]byte, 1)); return err },
+	} {
+		name := fmt.Sprint("/f", i)
+		f := openWith(t, s.mnt+name, "")
+		must(t, errors.Join(f.Truncate(size), f.Sync()))
+		pages, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+		must(t, err)
+		copy(pages, strings.Repeat("x", size))
+		must(t, sync())
+		synced := s.process(t).Data
+		must(t, errors.Join(unix.Munmap(pages), f.Sync()))
+		if later := s.process(t).Data; later.Flights != synced.Flights || later.WritesThrough != synced.WritesThrough {
+			t.Errorf("writes have followed sync %d: first %+v, then %+v", i, synced, later)
+		}
+	}
+}
+
+// The writer leaves the close of its output to exit(2), which drops the error.
+func TestACloseThatNobodySeesEndsNoStop(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart,allow_other", "--dirty-expire", "1m")}
+	must(t, os.Chmod(s.mnt, 0o777))
+	shell := userShell(t, s.mnt, "2001")
+	shell("seq 9999 >original && sync original && coproc bash -c 'exec 8>copy; cat original >&8; echo copied; read'", "ok")
+	shell(`read -u "${COPROC[0]}"`, "ok")
+	s.crash(t)
+	shell(`echo >&"${COPROC[1]}" && wait && touch new`, "ok")
+	shell("rm original", ioError)
+
+	// That user's loss is no reason for root's copy to fail.
+	c.Must("copy", t.TempDir(), s.mnt+"/unrelated")
 }

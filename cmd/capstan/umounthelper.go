@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strings"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
@@ -33,7 +34,10 @@ func umountHelper(args []string) int {
 	umount := exec.Command(program, append([]string{"--internal-only", "--no-canonicalize"}, args...)...)
 	umount.Stdout, umount.Stderr = os.Stdout, os.Stderr
 	if flush {
-		err = localmount.FlushAround(context.Background(), dir, say, umount.Run)
+		err = localmount.FlushAround(context.Background(), dir, say, func() error {
+			warnOfLosses(dir, say)
+			return umount.Run()
+		})
 	} else {
 		err = umount.Run()
 	}
@@ -45,6 +49,15 @@ func umountHelper(args []string) int {
 		return mountFails
 	}
 	return mountOK
+}
+
+// warnOfLosses leaves the exit status alone, since systemd would take a failure for a mount that is still there.
+func warnOfLosses(dir string, say func(error)) {
+	var report client.LossReport
+	m, err := localmount.At(dir)
+	if err == nil && m != nil && localmount.Ask(context.Background(), localmount.ControlSocket(m.Dev), "lost", &report) == nil && report.Pending > 0 {
+		say(fmt.Errorf("%s has lost changes (%d in all); its log and `capstan events --kind client` name them", dir, report.Pending))
+	}
 }
 
 // parseUmountArgs finds the mountpoint. A forced or lazy unmount must not wait for a flush, and the

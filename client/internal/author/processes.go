@@ -28,17 +28,37 @@ func (p *Processes) get(thread uint32) process {
 	return p.byThread[thread]
 }
 
-// readProcess avoids the file stat, which waits for an exec that may be waiting for this mount.
-func readProcess(thread uint32) process {
+// readStatus returns the fields of a thread's status, which are all empty if it has ended. It avoids the file
+// stat, which waits for an exec that may be waiting for this mount.
+func readStatus(thread uint32) (field func(name string) string) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
 	if err != nil {
-		return process{}
+		return func(string) string { return "" }
 	}
-	field := func(name string) string {
+	return func(name string) string {
 		_, rest, _ := strings.Cut(string(status), "\n"+name+":\t")
 		value, _, _ := strings.Cut(rest, "\n")
 		return value
 	}
+}
+
+// IsExiting reports whether the kernel is ending a thread. It frees the memory before it closes the files.
+func IsExiting(thread uint32) bool {
+	field := readStatus(thread)
+	return field("Tgid") != "" && field("VmSize") == ""
+}
+
+// UserOf returns the user by which a thread's access to files is checked, or AnyUser if it has ended.
+func UserOf(thread uint32) uint32 {
+	var realID, effective, saved, forFiles uint32
+	if _, err := fmt.Sscan(readStatus(thread)("Uid"), &realID, &effective, &saved, &forFiles); err != nil {
+		return AnyUser
+	}
+	return forFiles
+}
+
+func readProcess(thread uint32) process {
+	field := readStatus(thread)
 	pid, pidErr := strconv.ParseUint(field("Tgid"), 10, 32)
 	parent, parentErr := strconv.ParseUint(field("PPid"), 10, 32)
 	if pidErr != nil || parentErr != nil || strings.HasPrefix(field("State"), "Z") {

@@ -3,11 +3,13 @@ package fileio
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
@@ -31,13 +33,26 @@ type WriteFlags struct {
 func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
 	err := f.write(o, h, data, off, fl)
 	if err != nil && fl.FromMmap { // the stores have succeeded, and the kernel does not try again
-		by := h.Mapper()
-		if h.Inode.Use.Opens().ReadWrite > 1 { // the kernel may have chosen another program's handle
-			by.UID = author.AnyUser
-		}
-		h.Inode.LoseWrites(uint64(len(data)), err, by)
+		f.loseStores(h, uint64(len(data)), err)
 	}
 	return err
+}
+
+// loseStores records a failed write-back. After an eviction or a crash, the stores may have been a copy, so
+// their authors are stopped as for any other lost change.
+func (f *Files) loseStores(h *inode.Handle, bytes uint64, cause error) {
+	number := h.Inode.LoseWrites(bytes, cause, h.Mappers()...)
+	if !errors.Is(cause, op.ErrLost) {
+		return
+	}
+	openFile := h.Inode.Ino
+	if f.Env.Holders.AnyLost() { // its close would tell a holder, which is spared anyway
+		openFile = 0
+	}
+	var search holders.Search
+	f.Env.Losses.Stop(number, openFile, &author.Processes{}, func(by author.Author) (author.Author, bool) {
+		return f.Env.Holders.Outermost(by, &search)
+	})
 }
 
 func (f *Files) write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {

@@ -21,14 +21,27 @@ func (r *Registry) GuardsPages(ino wire.Ino) bool {
 	}
 	var search Search
 	for _, l := range r.all() {
-		if r.writableFilesOf(l, &search)[ino] {
+		if _, writable := r.writableFilesOf(l, &search)[ino]; writable {
 			return true
 		}
 	}
 	return false
 }
 
-// writableFilesOf examines the holders only once. What they open later has them as its opener.
+// AnyMapping reports whether a holder of a lost lock had a file mapped for stores. Those are changes that the
+// client has not seen yet, and will refuse.
+func (r *Registry) AnyMapping(search *Search) bool {
+	for _, l := range r.all() {
+		for _, isMapped := range r.writableFilesOf(l, search) {
+			if isMapped {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// writableFilesOf says of each file whether it is mapped already. It examines the holders only once. What they open later has them as its opener.
 func (r *Registry) writableFilesOf(l *lostLock, search *Search) map[wire.Ino]bool {
 	r.mu.Lock()
 	files := l.writable
@@ -38,8 +51,8 @@ func (r *Registry) writableFilesOf(l *lostLock, search *Search) map[wire.Ino]boo
 	}
 	files = map[wire.Ino]bool{}
 	for pid := range search.withDescendants(r.holdersOf(l, search)) {
-		for _, ino := range search.writableFiles(pid, r.state.Dev) {
-			files[ino] = true
+		for ino, isMapped := range search.writableFiles(pid, r.state.Dev) {
+			files[ino] = files[ino] || isMapped
 		}
 	}
 	r.mu.Lock()
@@ -69,21 +82,25 @@ func (s *Search) withDescendants(holders []author.Author) map[uint32]bool {
 }
 
 // writableFiles lists the files of the mount that a process has mapped for shared stores, or could map so.
-func (s *Search) writableFiles(pid uint32, dev uint64) []wire.Ino {
+func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 	if files, known := s.writable[pid]; known {
 		return files
 	}
-	files, _ := inTime(func() []wire.Ino { return mappedFiles(pid, dev) })
+	files := map[wire.Ino]bool{}
 	for _, d := range descriptorsOf(pid, dev) {
 		// The mode of the link shows how the file was opened.
 		const readWrite = unix.S_IRUSR | unix.S_IWUSR
 		var link unix.Stat_t
 		if unix.Lstat(fmt.Sprintf("/proc/%d/fd/%d", pid, d.fd), &link) == nil && link.Mode&readWrite == readWrite {
-			files = append(files, d.ino)
+			files[d.ino] = false
 		}
 	}
+	mapped, _ := inTime(func() []wire.Ino { return mappedFiles(pid, dev) })
+	for _, ino := range mapped {
+		files[ino] = true
+	}
 	if s.writable == nil {
-		s.writable = map[uint32][]wire.Ino{}
+		s.writable = map[uint32]map[wire.Ino]bool{}
 	}
 	s.writable[pid] = files
 	return files

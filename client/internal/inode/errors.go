@@ -39,11 +39,12 @@ func (in *Inode) Lose(x loss.Entry) loss.Number {
 }
 
 // LoseWrites is Lose for so many bytes that will never reach the OSDs.
-func (in *Inode) LoseWrites(n uint64, cause error, by ...author.Author) {
-	in.Lose(loss.Entry{What: loss.Data, Bytes: n, Cause: cause, By: by})
+func (in *Inode) LoseWrites(n uint64, cause error, by ...author.Author) loss.Number {
+	number := in.Lose(loss.Entry{What: loss.Data, Bytes: n, Cause: cause, By: by})
 	in.Blocks.Forget()
 	in.table.Env.Log.Error().Err(cause).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("bytes", n).
 		Msg("buffered writes are lost: fsync and close say so")
+	return number
 }
 
 // Unreported returns the cause if the inode has suffered a loss that no fsync has reported.

@@ -108,6 +108,7 @@ func (h *Handle) OpenedBy(o *op.Op) *Handle {
 	h.opener = op.AuthorOf(&o.Caller)
 	if h.Read && h.Write {
 		h.opener = h.opener.WithProcess()
+		h.noteMapper(h.Mapper())
 	}
 	return h
 }
@@ -116,16 +117,28 @@ func (h *Handle) OpenedBy(o *op.Op) *Handle {
 func (h *Handle) Opener() author.Author { return h.opener }
 
 // Mapper is the author of the stores to a mapping of h. After a takeover only the opener's number is known, and
-// an author without a user or a session would stand for every program.
+// an author without a session would stand for every program.
 func (h *Handle) Mapper() author.Author {
 	a := h.opener
-	if a.UID == author.AnyUser {
-		a.UID = h.Inode.Attr.UID
-	}
 	if a.Thread != 0 && a.Session == 0 {
 		a.Session = author.EndedSession
 	}
 	return a
+}
+
+func (h *Handle) noteMapper(by author.Author) {
+	if m := h.Inode.Mapping; m != nil {
+		m.mappers.Note(author.WriterMirror{}, by, author.Last, false)
+	}
+}
+
+// Mappers lists the programs whose stores a write-back through h may carry. The kernel chooses any of the
+// file's handles for that.
+func (h *Handle) Mappers() []author.Author {
+	if m := h.Inode.Mapping; m != nil {
+		return m.mappers.Since(0)
+	}
+	return []author.Author{h.Mapper()}
 }
 
 // FsyncError returns the loss that no fsync of h has reported yet.
@@ -151,7 +164,11 @@ func (h *Handle) FsyncError(o *op.Op) error {
 func (h *Handle) CloseError(o *op.Op) error {
 	e := &h.Inode.Errors
 	switch {
-	case !h.Write || h.errorsSeen >= e.seq:
+	case !h.Write || h.errorsSeen >= e.seq && h.Writable() == nil:
+		return h.Writable()
+	case o.Thread && author.IsExiting(o.PID): // nobody sees the result
+		return h.Writable()
+	case h.errorsSeen >= e.seq:
 		return h.refusal()
 	case !h.wasWriting() && !h.Inode.table.Env.Losses.Closed(h.Inode.Ino):
 		return h.refusal()
@@ -193,6 +210,11 @@ func (h *Handle) Restore(saved *mountstate.File) {
 	h.Life, h.errorsSeen, h.Direct = saved.Life, saved.ErrorsSeen, saved.Direct
 	h.errorsOld = saved.ErrorsSeen
 	h.opener = author.Author{UID: author.AnyUser, Thread: saved.Opener}.WithSession()
+	if h.Read && h.Write {
+		mapper := h.Mapper()
+		mapper.UID = author.UserOf(saved.Opener)
+		h.noteMapper(mapper)
+	}
 }
 
 // RestoreInSnapshot is Restore for a file in a snapshot, whose handles are all alike.

@@ -3,6 +3,7 @@ package inode
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/pagebase"
 )
@@ -12,8 +13,9 @@ type Mapping struct {
 	Inode *Inode
 	Bases pagebase.File[*Mapping]
 
-	epoch pagebase.Epoch
-	ios   []*PageIO
+	epoch   pagebase.Epoch
+	ios     []*PageIO
+	mappers author.Writers // that have opened the file for reading and writing
 
 	fills, flushed uint64 // pages were filled so often, and so many of these fills were dropped again
 	written        int    // bytes through the page cache

@@ -97,12 +97,14 @@ type Cache struct {
 	replies atomic.Uint64 // with timeouts of names, so far
 	bases   pagebase.Cache[*inode.Mapping]
 	shared  *inode.Set                     // open files that a file lock has to bring up to date
+	mapped  *inode.Set                     // files that have a Mapping
 	ends    map[*inode.Inode]*endRefreshes // changed by exclusive operations
 }
 
 // New returns a Cache without a notifier.
 func New(inodes *inode.Table, files *fileio.Files) *Cache {
-	return &Cache{env: inodes.Env, inodes: inodes, files: files, shared: inodes.NewSet(), ends: map[*inode.Inode]*endRefreshes{}}
+	return &Cache{env: inodes.Env, inodes: inodes, files: files, shared: inodes.NewSet(), mapped: inodes.NewSet(),
+		ends: map[*inode.Inode]*endRefreshes{}}
 }
 
 // Connect sets the notifier, which may be nil. It needs an exclusive operation.

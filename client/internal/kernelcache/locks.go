@@ -79,10 +79,14 @@ func (c *Cache) BeforeUnlock(o *op.Op) error {
 	return c.writeBackStores(o, c.sharedFiles(o), HidesStores)
 }
 
-// BeforeLostLockEnds writes back the stores to all mappings, so that those of the lock's holder are refused.
-func (c *Cache) BeforeLostLockEnds(o *op.Op) error {
+// WriteBackMappings waits until the kernel has written back all stores to mappings. Its own syncfs waits for
+// no write-back (F13).
+func (c *Cache) WriteBackMappings(o *op.Op) error {
+	if c.mapped.Len() == 0 {
+		return nil
+	}
 	o.SetExclusive(true)
-	return c.writeBackStores(o, slices.Collect(c.inodes.All), func(in *inode.Inode) bool { return in.Mapping.MayBeDirty() })
+	return c.writeBackStores(o, c.mapped.Members(), func(in *inode.Inode) bool { return in.Mapping.MayBeDirty() })
 }
 
 func (c *Cache) writeBackStores(o *op.Op, files []*inode.Inode, wanted func(*inode.Inode) bool) error {

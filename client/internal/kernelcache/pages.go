@@ -43,6 +43,7 @@ func (c *Cache) Opened(h *inode.Handle) {
 	h.ChooseCaching(c.isDirect(h), h.KeepsPages)
 	if h.Read && h.Write && in.Mapping == nil && c.pager != nil {
 		in.Mapping = inode.NewMapping(in, &c.bases)
+		c.mapped.Add(in)
 		h.ChooseCaching(h.Direct, false) // the pages have no bases
 		// A snapshot recalls pages only from writers and known mappings. If a revoke has taken Fw
 		// since the open's reply, its answer has not mentioned this mapping.
@@ -73,6 +74,7 @@ func (c *Cache) Closed(in *inode.Inode) {
 	if in.Use.Opens().ReadWrite == 0 && in.Mapping != nil {
 		in.Mapping.Bases.Clear()
 		in.Mapping = nil
+		c.mapped.Remove(in)
 	}
 	if refreshes := c.ends[in]; refreshes != nil && in.Use.Opens().Append == 0 {
 		refreshes.end() // a hold would keep the mount busy

@@ -42,6 +42,8 @@ type record struct {
 	*mountstate.Loss
 	path  string // the saved path may be cut short
 	cause error
+
+	toldUsers []uint32 // a successor tells them again
 }
 
 func (r *record) what() string          { return mountstate.Text(r.What[:]) }
@@ -107,7 +109,7 @@ func (l *Ledger) Add(e Entry) Number {
 func continues(e Entry, records []*record) bool {
 	for _, by := range e.By {
 		if !slices.ContainsFunc(records, func(r *record) bool {
-			untouched := r.FailsSyncs && !r.Stops && !r.ToldUser && !r.ToldAdmin && r.Unreported == e.FailsFsync
+			untouched := r.FailsSyncs && !r.ToldUser && !r.ToldAdmin && r.Unreported == e.FailsFsync
 			sameLoss := e.What == Data && r.what() == Data && r.Ino == e.Ino && r.cause.Error() == e.Cause.Error()
 			return untouched && sameLoss && r.author() == by
 		}) {

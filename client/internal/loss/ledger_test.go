@@ -162,3 +162,16 @@ func TestAFullLedgerForgetsNoEffect(t *testing.T) {
 		t.Error("the accepted losses have come back")
 	}
 }
+
+func TestOnAVolumeEachUserIsTold(t *testing.T) {
+	loser, end := startSession(t)
+	loser.UID = author.AnyUser
+	l := newLedger()
+	loseData(l, 7, loser)
+	end()
+	for _, uid := range []uint32{2, 1} {
+		asker := Asker{Author: author.Author{UID: author.AnyUser}, User: uid}
+		expectSync(t, "a user's first sync", l.Vouch(asker, true), true)
+		expectSync(t, "the second", l.Vouch(asker, true), false)
+	}
+}

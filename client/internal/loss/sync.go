@@ -12,10 +12,14 @@ import (
 // ErrUnaccepted is the result of a sync after a loss.
 var ErrUnaccepted = errors.New("changes are lost")
 
+// maxToldUsers is how many users are told of a loss whose own user is not known.
+const maxToldUsers = 64
+
 // Asker is a caller who syncs, lists or accepts.
 type Asker struct {
 	author.Author
-	Admin bool // all losses of the mount concern this caller
+	User  uint32 // also where Author has AnyUser
+	Admin bool   // all losses of the mount concern this caller
 }
 
 // isOwn reports whether a loss is of the caller's user or session. On a volume, where users are not told
@@ -31,7 +35,13 @@ func (r *record) toldToUser() bool { return r.ToldUser && r.authorIsGone() }
 
 // failsSyncOf decides for one record. An administrator's sync does not tell the user.
 func (r *record) failsSyncOf(a Asker) bool {
-	if !r.FailsSyncs || !r.concerns(a) || r.toldToUser() {
+	if !r.FailsSyncs || !r.concerns(a) {
+		return false
+	}
+	if r.By.UID == author.AnyUser && r.OfHost && len(r.toldUsers) < maxToldUsers { // each user may be the author
+		return !r.authorIsGone() || !slices.Contains(r.toldUsers, a.User)
+	}
+	if r.toldToUser() {
 		return false
 	}
 	return r.isOwn(a.Author) || !r.ToldAdmin || !r.authorIsGone()
@@ -55,6 +65,9 @@ func (l *Ledger) Vouch(a Asker, tell bool) error {
 		if tell {
 			r.ToldUser = r.ToldUser || r.isOwn(a.Author) || !r.OfHost && a.Thread == 0
 			r.ToldAdmin = r.ToldAdmin || a.Admin
+			if r.By.UID == author.AnyUser && len(r.toldUsers) < maxToldUsers && !slices.Contains(r.toldUsers, a.User) {
+				r.toldUsers = append(r.toldUsers, a.User)
+			}
 		}
 	}
 	if last == nil {

@@ -148,7 +148,9 @@ func (o *Op) Stopped() bool {
 }
 
 // Asker describes the caller to the ledger of losses.
-func (o *Op) Asker(admin bool) loss.Asker { return loss.Asker{Author: o.Intent().By, Admin: admin} }
+func (o *Op) Asker(admin bool) loss.Asker {
+	return loss.Asker{Author: o.Intent().By, User: o.UID, Admin: admin}
+}
 
 // Admit is Env.Admit for the operation.
 func (o *Op) Admit() error { return o.env.Admit(o.Intent()) }

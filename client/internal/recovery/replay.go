@@ -32,6 +32,9 @@ func (r *reclaim) replay(o *op.Op) {
 	files := slices.Collect(maps.Values(r.files))
 	existing := slices.DeleteFunc(slices.Clone(files), func(f *strandedFile) bool { return unborn[f.in.Ino] })
 	r.eachFile(o, existing, r.restoreLocks)
+	if r.Env.Holders.AnyMapping(r.search) { // stores have no order, so they may precede every change
+		r.firstLoss = 1
+	}
 	for _, x := range r.releases {
 		if !unborn[x.ino] {
 			r.checkRelease(o, x, steps)

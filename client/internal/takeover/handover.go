@@ -111,6 +111,10 @@ func (m *Mount) Freeze(ctx context.Context, exit func() error) error {
 	for in := range m.Inodes.All {
 		in.Save()
 		m.saveBases(in)
+		if in.Saved != nil && in.Unreported() != nil { // for a successor that has no ledger
+			in.Saved.ErrorReported = false
+			in.Saved.Errors = max(in.Saved.Errors, 1)
+		}
 	}
 	state.Clean = true
 	err := exit()

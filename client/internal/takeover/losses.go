@@ -79,7 +79,7 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 		case evicted && saved.Dirty:
 			x.What = loss.Attrs
 			r.lose(in, x)
-		case saved.Errors > 0 && !saved.ErrorReported: // by a version without a ledger
+		case saved.Errors > 0 && !saved.ErrorReported && in.Unreported() == nil: // by a version without a ledger
 			x = loss.Entry{What: loss.Data, Ino: in.Ino, Path: in.Path(), Owner: saved.UID, Cause: errInherited,
 				FailsFsync: [3]wire.Ino{in.Ino}, FailsSyncs: true}
 			r.unnamed = append(r.unnamed, unnamedLoss{number: r.Env.Losses.Add(x), in: in})

@@ -108,7 +108,7 @@ type Inode struct {
 	Pool, ObjectSize, TruncSeq uint32
 	Errno                      uint32 // of the last loss; 0: EIO
 
-	ErrorReported bool // by a call; from version 0.7.0 always set, since the Loss records that
+	ErrorReported bool // by a call; from version 0.7.0 cleared only for a takeover, since Loss records it
 	Unsynced      bool // the process holds changes that cannot be recovered from the OSDs
 	Dirty         bool // the rank may not know Size
 	Cached        bool // the kernel may have pages

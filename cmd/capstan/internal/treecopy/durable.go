@@ -56,7 +56,11 @@ func (s *syncer) needsFsync(n *node) bool {
 
 func (s *syncer) syncAll(ctx context.Context) error {
 	if s.socket != "" {
-		_, err := admin.Call(ctx, s.socket, "sync", nil)
+		session, err := unix.Getsid(0)
+		if err != nil {
+			return err
+		}
+		_, err = admin.Call(ctx, s.socket, "sync", localmount.SyncRequest{Session: uint32(session)})
 		return err
 	}
 	if s.byXattr {

@@ -121,6 +121,8 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 // SyncRequest is the optional argument of the control command "sync". Mounts before version 0.7.0 ignore it.
 type SyncRequest struct {
 	FlushOnly bool `json:"flush_only"` // earlier losses are no error
+	// Session, if set, is the caller's. The losses of other users and sessions are then no error.
+	Session uint32 `json:"session,omitempty"`
 }
 
 // Flush makes the changes of the mount with a control socket durable. Unlike Sync, it does not fail for earlier

@@ -74,6 +74,8 @@ func (m *Mounted) sync(args json.RawMessage) (any, error) {
 	sync := m.client.Sync
 	if request.FlushOnly {
 		sync = m.flush
+	} else if request.Session != 0 {
+		sync = func(ctx context.Context) error { return m.client.SyncSession(ctx, request.Session) }
 	}
 	switch err := sync(ctx); {
 	case errors.Is(err, client.ErrUnaccepted):
