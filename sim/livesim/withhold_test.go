@@ -2,6 +2,7 @@ package livesim
 
 import (
 	"errors"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -127,5 +128,31 @@ func TestCopyIsRestoredAfterALostLockIfItsOriginalIsDeleted(t *testing.T) {
 		o.peer.expect("d/a", nil)
 		o.peer.expect("copy", []byte("old"))
 		o.peer.expect("later", []byte{})
+	})
+}
+
+// Only the rank of the contested file evicts the client. The deletion waits in its stream to the other rank.
+func TestAnotherRankAppliesNoDeletionOfAnEvictedClient(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.command("fs", "set", "ranks", "2")
+		time.Sleep(3 * time.Second)
+		o.must(errors.Join(o.away.mkdir("far"), o.away.writeFile("far/f", nil)))
+		o.migrate("far", "1")
+		time.Sleep(10 * time.Second)
+		o.delegate("far/d")
+		o.must(o.away.inDir("remove", "far/d/a", func(k *client.Caller, dir wire.Ino, name string) error {
+			o.cutOff() // after the lookup of a directory that has no lease
+			return o.away.Unlink(k, dir, name)
+		}))
+		o.evict()
+		second := o.holderOf(1)
+		informed := slices.DeleteFunc(slices.Clone(daemons), func(name string) bool { return name == second })
+		o.net.setSevered(o.away.host, informed, true)
+		o.away.setCut(false)
+		time.Sleep(3 * time.Second)
+		o.net.setSevered(o.away.host, informed, false)
+		time.Sleep(30 * time.Second)
+		o.peer.expect("far/d/a", []byte("old"))
+		o.expectLosses([]string{"data /contested", "unlink /far/d/a"})
 	})
 }

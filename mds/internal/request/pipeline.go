@@ -115,6 +115,10 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 		p.Sessions.Evict(s, "it does not acknowledge its completed requests")
 		return
 	}
+	if m.Op.Mutates() && p.Sessions.EvictedElsewhere(s) {
+		p.Sessions.Evict(s, sessions.ReasonFenced)
+		return
+	}
 	p.Env.Counts.Requests++
 	s.LastRequest = p.Env.Now
 	if m.Flags&(wire.ReqReclaim|wire.ReqReplay) == 0 && m.Op != wire.OpGetattr { // a reclaim holds these back

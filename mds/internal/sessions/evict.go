@@ -14,6 +14,9 @@ import (
 // ReasonFenced is why a client on the blocklist is refused or evicted.
 const ReasonFenced = "the instance is fenced"
 
+// reasonSuccessor begins the reason of a fence that ends no session. Ranks of every release write it.
+const reasonSuccessor = "its mount process died and has a successor"
+
 // FencedCaps are the caps that a fence takes back: writes, and reads from the OSDs. The others
 // let the client's kernel answer from its cache, and end only with its silence (K2).
 const FencedCaps = caps.AnyWrite | caps.FileAppend | caps.FileRd | caps.FileLazy
@@ -49,6 +52,12 @@ func (t *Table) EvictBlocklisted() {
 		}
 	}
 	t.retryOpens()
+}
+
+// EvictedElsewhere reports whether another rank has evicted the client of a session. That may have cost the client
+// an earlier change, so its reclaim must decide on the changes that are still on their way here.
+func (t *Table) EvictedElsewhere(s *Session) bool {
+	return t.Env.Blocklisted(s.Instance) && !strings.HasPrefix(t.Env.OSDMap.Blocklist[s.Instance].Reason, reasonSuccessor)
 }
 
 func (t *Table) fencedByOperator(i wire.Instance) bool {

@@ -24,7 +24,7 @@ func (t *Table) Resume(id uint64, m *wire.SessionResume) {
 	case m.Clean || s.Instance == m.Instance: // the second: its first reply was lost
 		t.shedAndResume(s)
 	default:
-		t.Host.Blocklist(s.Instance, "its mount process died and has a successor ("+s.Mount()+")")
+		t.Host.Blocklist(s.Instance, reasonSuccessor+" ("+s.Mount()+")")
 	}
 }
 
