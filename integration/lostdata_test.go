@@ -116,13 +116,13 @@ func TestSyncWaitsForTheStoresToAMapping(t *testing.T) {
 	}
 }
 
-// The writer leaves the close of its output to exit(2), which drops the error.
+// The writer closes its output, as a shell does for a redirection or at its exit, and drops the error.
 func TestACloseThatNobodySeesEndsNoStop(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart,allow_other", "--dirty-expire", "1m")}
 	must(t, os.Chmod(s.mnt, 0o777))
 	shell := userShell(t, s.mnt, "2001")
-	shell("seq 9999 >original && sync original && coproc bash -c 'exec 8>copy; cat original >&8; echo copied; read'", "ok")
+	shell("seq 9999 >original && sync original && coproc bash -c 'exec 8>copy; cat original >&8; echo copied; read; cat /dev/null 8>&-'", "ok")
 	shell(`read -u "${COPROC[0]}"`, "ok")
 	s.crash(t)
 	shell(`echo >&"${COPROC[1]}" && wait && touch new`, "ok")

@@ -222,8 +222,11 @@ func (h *Handle) RestoreInSnapshot(saved *mountstate.File) { h.saved = saved }
 
 // Close ends the mirror, and the stop for a loss that h has reported. The caller has removed the handle from the inode's counts.
 func (h *Handle) Close() {
-	if h.told {
-		h.Inode.table.Env.Losses.Told(h.Inode.Ino, h.opener)
+	switch losses := &h.Inode.table.Env.Losses; {
+	case h.told && (h.Writable() != nil || h.opener.Thread == 0): // its writes have failed too
+		losses.Told(h.Inode.Ino, h.opener)
+	case h.told:
+		losses.MayHaveTold(h.Inode.Ino, h.opener)
 	}
 	if h.saved != nil {
 		h.Inode.table.Env.State.Files.Remove(h.saved)

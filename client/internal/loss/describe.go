@@ -36,7 +36,14 @@ func describeStops(stops *stops, reader Asker, paths map[wire.Ino]string) (all [
 		if x.untold {
 			files = nil
 		}
-		all = append(all, describe(x.loser.UID, []author.Author{p.ProcessOf(x.loser)}, files, paths))
+		program := p.ProcessOf(x.loser)
+		spared := p.ProcessOf(author.Author{Thread: x.spared}).Thread
+		if spared != 0 { // only its ancestors are left
+			program.Thread = 0
+		}
+		stopped := describe(x.loser.UID, []author.Author{program}, files, paths)
+		stopped.Except = spared
+		all = append(all, stopped)
 	}
 	return all
 }

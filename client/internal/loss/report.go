@@ -55,6 +55,7 @@ type Stopped struct {
 	// Processes are stopped with their descendants. Without any, the whole Session is, or else the whole user.
 	Processes []Process `json:"processes,omitempty"`
 	Session   uint32    `json:"session,omitempty"`
+	Except    uint32    `json:"except,omitempty"` // a process of the session that is not stopped, nor are its descendants
 	// Close has the files whose close ends the stop. Without any, the losses have to be accepted.
 	Close []string `json:"close,omitempty"`
 }

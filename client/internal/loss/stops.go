@@ -1,6 +1,7 @@
 package loss
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
@@ -161,6 +162,20 @@ func (l *Ledger) OpenFiles(caller author.Author) (files []wire.Ino) {
 
 // Told ends the stops for a file whose handle has reported the loss to the program that opened it.
 func (l *Ledger) Told(file wire.Ino, opener author.Author) {
+	l.changeStops(file, opener, func(r *record) { r.Stops = false })
+}
+
+// MayHaveTold is Told for a handle on which only a close has failed. Many programs ignore that, so the shell that
+// has started the opener stays stopped.
+func (l *Ledger) MayHaveTold(file wire.Ino, opener author.Author) {
+	process := new(author.Processes).ProcessOf(opener).Thread
+	l.changeStops(file, opener, func(r *record) {
+		r.Spared = cmp.Or(r.Spared, process)
+		r.OpenFile = 0
+	})
+}
+
+func (l *Ledger) changeStops(file wire.Ino, opener author.Author, change func(*record)) {
 	own := l.stopsOf(opener)
 	if len(own) == 0 {
 		return
@@ -169,7 +184,7 @@ func (l *Ledger) Told(file wire.Ino, opener author.Author) {
 	defer l.mu.Unlock()
 	for _, r := range l.records {
 		if r.Stops && r.OpenFile == file && slices.ContainsFunc(own, func(x stop) bool { return x.loser == r.author() }) {
-			r.Stops = false
+			change(r)
 			l.stops = nil
 		}
 	}

@@ -24,7 +24,7 @@ type Loss struct {
 	By    Program
 	Owner uint32 // of the file
 	Errno uint32 // 0: EIO
-	// Spared is a process that has lost a lock too. Stops does not apply to it or its descendants. It may be 0.
+	// Spared is a process that a close has told, or will tell. Stops does not apply to it or its descendants. It may be 0.
 	Spared uint32
 
 	OfHost       bool // By.Session is a session of this host
