@@ -49,10 +49,8 @@ func (c *Client) SyncSession(ctx context.Context, session uint32) error {
 	if err := c.Flush(ctx); err != nil {
 		return err
 	}
-	asker := owner()
-	asker.Session = session
-	asker.Admin = false
-	return c.env.Losses.Vouch(asker, true)
+	uid := uint32(os.Geteuid())
+	return c.env.Losses.Vouch(loss.Asker{Author: author.Author{UID: uid, Session: session}, User: uid}, true)
 }
 
 // Vouch follows a Flush for one of a mount's users. It fails if that user has lost changes. With tell, the
