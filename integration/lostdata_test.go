@@ -9,9 +9,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 const ioError = "Input/output error"
@@ -92,6 +94,14 @@ func TestSquashedRootAcceptsEverybodysLosses(t *testing.T) {
 	author("capstan sync . && rm original", "ok")
 }
 
+func writeStats(t *testing.T, mnt string) client.Stats {
+	socket, err := localmount.ControlSocketOf(mnt)
+	must(t, err)
+	var status struct{ Data client.Stats }
+	testkit.Await(t, "the mount's status", func() bool { return localmount.Ask(t.Context(), socket, "status", &status) == nil })
+	return status.Data
+}
+
 func TestSyncWaitsForTheStoresToAMapping(t *testing.T) {
 	const size = 16 << 20
 	c := harness.Up(t, harness.Args("--osds", "1"))
@@ -108,9 +118,9 @@ func TestSyncWaitsForTheStoresToAMapping(t *testing.T) {
 		must(t, err)
 		copy(pages, strings.Repeat("x", size))
 		must(t, sync())
-		synced := s.process(t).Data
+		synced := writeStats(t, s.mnt)
 		must(t, errors.Join(unix.Munmap(pages), f.Sync()))
-		if later := s.process(t).Data; later.Flights != synced.Flights || later.WritesThrough != synced.WritesThrough {
+		if later := writeStats(t, s.mnt); later.Flights != synced.Flights || later.WritesThrough != synced.WritesThrough {
 			t.Errorf("writes have followed sync %d: first %+v, then %+v", i, synced, later)
 		}
 	}

@@ -17,7 +17,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/testkit"
@@ -32,7 +31,6 @@ type survivor struct {
 type mountProcess struct {
 	PID, Generation int
 	Client          string
-	Data            client.Stats
 }
 
 // newSurvivor mounts a directory with a key that is restricted to it. Nothing times out and nothing
