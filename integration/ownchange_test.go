@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // An ownChange changes a directory with the links "current" and "next", and "file". look shows the change.
@@ -61,9 +62,11 @@ func isLinked(t *testing.T) func(string) string {
 	}
 }
 
+var replaceLink = ownChange{"replace", func(d string) error { return os.Rename(d+"/next", d+"/current") }, targetOf("current")}
+
 var ownChanges = []ownChange{
 	{"unlink", func(d string) error { return os.Remove(d + "/current") }, targetOf("current")},
-	{"replace", func(d string) error { return os.Rename(d+"/next", d+"/current") }, targetOf("current")},
+	replaceLink,
 	{"create", func(d string) error { return os.Symlink("new", d+"/absent") }, targetOf("absent")},
 	{"size", func(d string) error { return os.Symlink("new", d+"/absent") }, entriesByStat},
 	{"chmod", func(d string) error { return os.Chmod(d+"/file", 0o600) }, modeOfFile},
@@ -96,20 +99,53 @@ func TestHostSeesItsOwnChangeNoLaterThanOthers(t *testing.T) {
 		for _, x := range all {
 			here, there := author+top+x.name, other+top+x.name
 			changes.Go(func() error { return x.change(here) })
-			changes.Go(func() error {
-				time.Sleep(50 * time.Millisecond) // an earlier look would take caps that the change must revoke
-				for end := time.Now().Add(testkit.TimeLeft(t)); x.look(there) == before[x.name]; time.Sleep(time.Millisecond) {
-					if time.Now().After(end) {
-						return fmt.Errorf("%s: the other host does not see the change", x.name)
-					}
-				}
-				if x.look(here) == before[x.name] {
-					t.Errorf("%s with %s: the other host has seen the change, and its own host has not", x.name, options)
-				}
-				return nil
-			})
+			changes.Go(func() error { return x.seenInOrder(t, there, here, before[x.name]) })
 		}
-		must(t, changes.Wait())
+		if err := changes.Wait(); err != nil {
+			t.Fatalf("with %s: %v", options, err)
+		}
 		host.DelayAnswers(0)
 	}
+}
+
+// seenInOrder waits until the other host shows the change, and then expects it on the author's host.
+func (x ownChange) seenInOrder(t *testing.T, other, author, before string) error {
+	time.Sleep(50 * time.Millisecond) // an earlier look would take caps that the change must revoke
+	for end := time.Now().Add(testkit.TimeLeft(t)); x.look(other) == before; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			return fmt.Errorf("%s: the other host does not see the change", x.name)
+		}
+	}
+	if x.look(author) == before {
+		return fmt.Errorf("%s: the other host has seen the change, and its own host has not", x.name)
+	}
+	return nil
+}
+
+// The reply to a rename is so late that its hold runs out. The kernel has renewed the target's timeout
+// just before the request, and rounds it up to its ticks. The timeout must still end first.
+func TestNameTimesOutBeforeItsHoldRunsOut(t *testing.T) {
+	const directories = 32
+	c := harness.Up(t, oneOSD)
+	host, maker, other := c.NewHost(t), c.Mount(), c.Mount()
+	author := host.Mount()
+	sh(t, maker, `for i in $(seq 0 $1); do mkdir $i; ln -s old $i/current; ln -s new $i/next; done`, fmt.Sprint(directories))
+	c.Unmount(maker)
+	for i := range directories {
+		dir := fmt.Sprint(author, "/", i)
+		replaceLink.look(dir)
+		targetOf("next")(dir)
+	}
+	before := replaceLink.look(author + "/0")
+
+	host.DelayAnswers(wire.MaxChangeHold + 500*time.Millisecond)
+	var changes errgroup.Group
+	for i := range directories {
+		here, there := fmt.Sprint(author, "/", i), fmt.Sprint(other, "/", i)
+		changes.Go(func() error { return replaceLink.change(here) })
+		changes.Go(func() error { return replaceLink.seenInOrder(t, there, here, before) })
+		time.Sleep(5 * time.Millisecond) // each rename begins at another point of a tick
+	}
+	must(t, changes.Wait())
+	host.DelayAnswers(0)
 }

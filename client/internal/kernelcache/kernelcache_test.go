@@ -99,7 +99,7 @@ func trust(w *ct.World, c *kernelcache.Cache) (e inode.Entry) {
 
 func TestLeaseIsGivenUpAfterTheReplyAndTheExpiry(t *testing.T) {
 	run(t, func(w *ct.World, c *kernelcache.Cache, _ *kernel) {
-		ct.Equal(w, "timeout", trust(w, c).TTL, time.Second)
+		ct.Equal(w, "timeout", trust(w, c).TTL, 900*time.Millisecond)
 		w.With(w.Root, func(*op.Op) { c.GiveUpLease(w.Root, "a", func() { w.Note("ack") }) })
 		w.Noted()
 		ct.Equal(w, "timeout during the expiry", trust(w, c).TTL, 0)

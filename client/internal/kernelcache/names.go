@@ -36,6 +36,14 @@ func timeoutOf(n Namer) int64 {
 	return timeouts.Timeout
 }
 
+// kernelShare is how much of a timeout the kernel is given. The kernel starts it only when the thread
+// runs again, and trusts the name for up to two more ticks (N11). Whoever waits out a timeout, such as a
+// rank with a hold, relies on the name being gone by then.
+func kernelShare(timeout int64) int64 {
+	const twoTicks = 20 * int64(time.Millisecond) // at the lowest CONFIG_HZ
+	return timeout - max(timeout/10, twoTicks)
+}
+
 // give gives a covered name a timeout, if it may have one, and returns that. in is nil for an absent
 // name. With several ranks many hosts use the directory, and the kernel would have to forget all the time.
 func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, now int64) int64 {
@@ -45,7 +53,7 @@ func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, n
 		return 0
 	}
 	t, ttl := &dir.Dir.Timeouts, min(timeoutOf(c.namer), dir.At.KernelTimeout(now))
-	if !t.Steady() || ttl <= 0 || !t.HasRoom(name, o.PID) ||
+	if !t.Steady() || kernelShare(ttl) <= 0 || !t.HasRoom(name, o.PID) ||
 		!c.namer.Always() && !t.Calm(now, in != nil && in.IsDir()) {
 		return 0
 	}
@@ -54,7 +62,7 @@ func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, n
 		ino = in.Ino
 	}
 	t.Give(name, ino, now+ttl)
-	return ttl
+	return kernelShare(ttl)
 }
 
 // answer notes that a reply with timeouts is about to be written. Written must follow.
