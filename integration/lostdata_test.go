@@ -141,3 +141,16 @@ func TestACloseThatNobodySeesEndsNoStop(t *testing.T) {
 	// That user's loss is no reason for root's copy to fail.
 	c.Must("copy", t.TempDir(), s.mnt+"/unrelated")
 }
+
+// Version 0.6.0 has no record of losses, and goes by the error count of each file.
+func TestReleasedSuccessorReportsALoss(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
+	shell := startInterpreter(t, s.mnt, "bash")
+	shell("seq 9999 >original && sync -f . && cat original >copy", "ok")
+	s.crash(t)
+	shell("! cmp original copy && exec 8<copy", "ok")
+	c.UseBinary(harness.BinaryOf(t, "0.6.0"))
+	s.takeOver(t)
+	shell("sync copy", ioError)
+}

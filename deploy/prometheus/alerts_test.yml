@@ -70,3 +70,14 @@ tests:
         exp_alerts:
           - exp_labels: {daemon: /mnt, state: suspended, severity: warning}
             exp_annotations: {summary: "Inotify watches on /mnt miss the changes of other hosts; its log has the cause."}
+  - name: a loss until it is accepted
+    interval: 1m
+    input_series:
+      - {series: 'capstan_mount_pending_losses{daemon="/mnt"}', values: 0 2 2 0}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: CapstanMountLostChanges
+        exp_alerts:
+          - exp_labels: {daemon: /mnt, severity: warning}
+            exp_annotations: {summary: "The mount /mnt has lost unsynced changes; `capstan lost` lists them."}
+      - {eval_time: 3m, alertname: CapstanMountLostChanges}

@@ -126,6 +126,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.daemon }} evicted a client, which may have lost buffered data."
+      - alert: CapstanMountLostChanges
+        expr: capstan_mount_pending_losses > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The mount {{ $labels.daemon }} has lost unsynced changes; `capstan lost` lists them."
       - alert: CapstanWatchesSuspended
         expr: capstan_mount_inotify_watches{state="suspended"} > 0
         for: 5m

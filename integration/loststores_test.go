@@ -1,0 +1,65 @@
+package integration
+
+import (
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// mappedCopier takes a lock, and copies "original" through a mapping of "copy". It prints a line after each
+// step, and reads a line before the next step. It ignores the errors of its write-back.
+const mappedCopier = `
+import fcntl, mmap, os
+fcntl.flock(os.open("lock", os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
+data = open("original", "rb").read()
+copy = os.open("copy", os.O_RDWR | os.O_CREAT)
+os.ftruncate(copy, len(data)), os.fsync(copy)
+pages = mmap.mmap(copy, len(data))
+print(flush=True), input()
+pages[:] = data
+print(flush=True), input()
+`
+
+// startMappedCopier returns its shell, and the line with which that shell makes it take a step.
+func startMappedCopier(t *testing.T, dir string) (shell func(line, want string), step string) {
+	harness.Need(t, "python3")
+	shell = startInterpreter(t, dir, "setsid", "env", "PROGRAM="+mappedCopier, "bash")
+	shell(`seq 999 >original && sync original && coproc python3 -c "$PROGRAM"`, "ok")
+	shell(`read -u "${COPROC[0]}"`, "ok")
+	return shell, `echo >&"${COPROC[1]}" && { read -u "${COPROC[0]}" || wait; }`
+}
+
+func TestLostStoresStopTheShellAboveTheirProgram(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount()}
+	shell, step := startMappedCopier(t, s.mnt)
+	c.Must("blocklist", "add", s.process(t).Client)
+	saysEventually(t, c, []string{s.mnt + "/lock"}, "lost", s.mnt)
+	shell(step, "ok")
+	shell(step, "ok")
+	saysEventually(t, c, []string{s.mnt + "/copy"}, "lost", s.mnt)
+	shell("rm original", ioError)
+}
+
+// The mount has not seen the stores when it returns, and will refuse them because the lock is lost.
+func TestReturnKeepsTheOriginalOfAMappedCopy(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
+	host, other := c.NewHost(t), c.Mount()
+	mnt := host.Mount("--dirty-expire", "1m")
+	must(t, os.Mkdir(mnt+"/job", 0o755))
+	shell, step := startMappedCopier(t, mnt+"/job")
+	shell(`touch warm && rm warm && sync -f . && cat original >/dev/null`, "ok")
+	shell(step, "ok")
+
+	host.Cut()
+	shell("timeout -s KILL 30 rm original", "ok")
+	rival := openWith(t, other+"/job/lock", "")
+	must(t, unix.Flock(int(rival.Fd()), unix.LOCK_EX))
+	host.Heal()
+	saysEventually(t, c, []string{mnt + "/job/lock"}, "lost", mnt)
+	shell(step, "ok")
+	expectPrefix(t, other+"/job/original", "1\n2\n")
+}
