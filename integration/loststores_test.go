@@ -55,7 +55,7 @@ func TestReturnKeepsTheOriginalOfAMappedCopy(t *testing.T) {
 	shell(step, "ok")
 
 	host.Cut()
-	shell("timeout -s KILL 30 rm original", "ok")
+	shell("setsid --wait timeout -s KILL 30 rm original", "ok") // by a program without a lock
 	rival := openWith(t, other+"/job/lock", "")
 	must(t, unix.Flock(int(rival.Fd()), unix.LOCK_EX))
 	host.Heal()
