@@ -21,26 +21,72 @@ func (s *Server) StateDir() string { return filepath.Join(s.Dir, "var/lib/capsta
 
 // OSD says where an OSD keeps its files.
 type OSD struct {
+	Name   string // such as osd.3
 	Dir    string // its data directory
 	Device string // its raw disk, if it has one
 }
+
+// ID is the number in the name, as commands take it.
+func (o OSD) ID() string { return strings.TrimPrefix(o.Name, "osd.") }
 
 // OSDs lists those on disks of their own.
 func (s *Server) OSDs() (all []OSD) {
 	for _, d := range s.osdDisks {
 		if d.device == "" {
-			all = append(all, OSD{Dir: d.dir + "/osd"})
+			all = append(all, s.osdIn(d.dir+"/osd", ""))
 			continue
 		}
 		dirs, err := filepath.Glob(s.StateDir() + "/osd.*")
 		must(s.t, err)
 		for _, dir := range dirs { // those of the other OSDs are links
 			if info, err := os.Lstat(dir); err == nil && info.IsDir() {
-				all = append(all, OSD{Dir: dir, Device: d.device})
+				all = append(all, s.osdIn(dir, d.device))
 			}
 		}
 	}
 	return all
+}
+
+// osdIn finds the name in the server's directory, which has the data directory or a link to it.
+func (s *Server) osdIn(dir, device string) OSD {
+	o := OSD{Dir: dir, Device: device}
+	entries, err := filepath.Glob(s.StateDir() + "/osd.*")
+	must(s.t, err)
+	for _, entry := range entries {
+		if target, _ := os.Readlink(entry); entry == dir || target == dir { // a directory has no target
+			o.Name = filepath.Base(entry)
+		}
+	}
+	return o
+}
+
+// FindOSD returns an OSD by its name, and its server.
+func (c *Cluster) FindOSD(name string) (*Server, OSD) {
+	c.t.Helper()
+	for _, s := range c.Servers {
+		for _, o := range append(s.OSDs(), s.osdIn(filepath.Join(s.StateDir(), name), "")) {
+			if o.Name == name {
+				return s, o
+			}
+		}
+	}
+	c.t.Fatalf("no server has %s", name)
+	return nil, OSD{}
+}
+
+// ReplaceDisk gives an OSD an empty store, as health describes it. Its server starts it again.
+func (c *Cluster) ReplaceDisk(name string) {
+	c.t.Helper()
+	s, o := c.FindOSD(name)
+	resume := s.Pause(ServerProcess)
+	defer resume()
+	process := "--id " + o.ID() + " "
+	s.send(s.PIDs(process), unix.SIGKILL)
+	s.AwaitEnd(process)
+	if o.Device != "" {
+		AwaitSuccess(c.t, s.Node, "capstan osd wipe --yes "+o.Device)
+	}
+	s.Must("rm -rf " + o.Dir + "/store")
 }
 
 // WeakDisks lists the server's disks. The cluster must have Options.Weak.
