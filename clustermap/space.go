@@ -50,6 +50,31 @@ func (m *OSDMap) Space(pool uint32) PoolSpace {
 	return s
 }
 
+// ShardRoom is how many bytes of a pool's data can still be encoded before a holder of its shards is
+// so full that encoding stops. It reports false if the pool encodes nothing, or no holder has a size.
+func (m *OSDMap) ShardRoom(pool uint32) (bytes uint64, limited bool) {
+	p := m.Pools[pool]
+	if !p.Coding.On() {
+		return 0, false
+	}
+	parts := map[wire.OSDID]float64{}
+	for num := range p.PGNum {
+		for _, id := range m.Holders(wire.PGID{Pool: pool, Num: num}) {
+			parts[id] += hashShare(num, p.PGNum) / float64(p.Coding.K)
+		}
+	}
+	room := math.Inf(1)
+	for id, part := range parts {
+		if o := m.OSDs[id]; o.Total > 0 {
+			room = min(room, (float64(o.Total)*wire.BackgroundFillPct/100-float64(o.Used))/part)
+		}
+	}
+	if math.IsInf(room, 1) {
+		return 0, false
+	}
+	return uint64(max(room, 0)), true
+}
+
 // osdShare is the part of a pool's objects of which an OSD has a replica.
 type osdShare struct {
 	osd  wire.OSDID

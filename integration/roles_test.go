@@ -44,7 +44,7 @@ var messageRoles = []struct {
 	{"osd mds", wire.RoleDaemon, "Probe"},
 	{"osd", wire.RoleDaemon, `Repl ReplAck ReplNack Recon ReconState ReconFix LearnReq LearnStart CopyNext CopyRange
 		CopyGet CopyObj ScrubReq ScrubMap ObjFetch ObjFetched ObjMend ObjBad LeaseReq LeaseGrant LeaseReleased
-		ReadLeaseReq ReadLease OSDPing OSDPong OSDRoute ShardPut ShardGet ShardReply ShardQuery ShardDelete`},
+		ReadLeaseReq ReadLease OSDPing OSDPong OSDRoute ShardPut ShardGet ShardReply ShardQuery ShardDelete ShardsAudited`},
 	{"mds", wire.RoleDaemon, `PeerHello Export Imported ExportEnd ExportAsk ImportEnded GiveBack Kept HandOn Sums SumsTaken
 		SumsAsk SumsSaid RankLoad MoveDir MoveEnded SpreadDir StopPlacing LocksAsk LocksSaid Prepare Prepared Decided PartDone Climb
 		Climbed Charge Charged PartAsk PartSays Copy CopySays Discover Replica ReplicaSays DirLock ScopeQuery ScopeReply

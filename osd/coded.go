@@ -36,13 +36,13 @@ func (p *pg) newCoder() *coder.Coder {
 
 func (o *OSD) newHolder() *shards.Holder {
 	return shards.New(&o.env, shards.Deps{Store: newObjectStore(o.store), Disk: o.disk, TakeSpace: o.space.TakeShard, Buffer: o.cfg.Buffer,
-		Submit: func(id wire.PGID, changes []object.Change, seq uint64) {
-			t := &Txn{PG: id, RemovePG: len(changes) == 0}
+		Submit: func(id wire.PGID, changes []object.Change, meta []wire.KV, seq uint64) {
+			t := &Txn{PG: id, Meta: meta, RemovePG: len(changes)+len(meta) == 0}
 			for _, c := range changes {
 				t.Objs = append(t.Objs, ObjTxn(c))
 			}
 			if !t.RemovePG && DividedFor(o.store, id) == 0 { // tools and older releases expect it of every PG
-				t.Meta = []wire.KV{pgNumKV(1)}
+				t.Meta = append(t.Meta, pgNumKV(1))
 			}
 			o.space.Submitted()
 			o.startFetches()
@@ -60,6 +60,8 @@ func (o *OSD) shardMsg(from wire.OSDID, ev *Event) bool {
 		o.holder.OnGet(from, m)
 	case *wire.ShardDelete:
 		o.holder.OnDelete(m)
+	case *wire.ShardsAudited:
+		o.holder.OnAudited(m)
 	case *wire.ShardReply:
 		o.coders.OnReply(from, m, ev.Data)
 	case *wire.ShardQuery:

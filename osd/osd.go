@@ -351,6 +351,7 @@ func Open(cfg Config, st Store, now int64) (*OSD, error) {
 	o.disk = sched.New(&o.env, o.startJob, cfg.RecoveryBytes)
 	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce, o.cfg.Buffer)
 	o.coders.RestNs, o.coders.MinBytes = cfg.CodeAfterNs, uint64(cfg.CodeFromBytes)
+	o.coders.ReadBackNs = cfg.StrayNs / 4 // a drain cannot shorten it
 	o.coders.DirectBytes = uint64(max(cfg.DirectFromBytes, cfg.CodeFromBytes))
 	must.Holdf(cfg.FrameBytes > 0 && cfg.FrameBytes <= frames.MaxFrameBytes && cfg.FrameBytes%object.BlockBytes == 0,
 		"frames of %d bytes", cfg.FrameBytes)
@@ -360,6 +361,7 @@ func Open(cfg Config, st Store, now int64) (*OSD, error) {
 	for _, id := range st.PGs() {
 		if pool, hidden := shards.PoolOf(id); hidden {
 			o.holder.Load(pool)
+			o.holder.LoadSalvaged(pool, st.Meta(id, shards.SalvagedKey))
 		} else if err := o.load(id); err != nil {
 			return nil, fmt.Errorf("osd.%d: pg %v: %w", cfg.ID, id, err)
 		}

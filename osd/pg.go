@@ -76,7 +76,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.disk = o.disk.NewLane(log.WhenStored)
 	p.holds = object.NewHolds(p.runParked)
 	objects := object.NewCollection(e, newObjectStore(o.store), p.disk, p.holds, id, o.cfg.Buffer, p.busyObjects)
-	p.set, p.log, p.objects, p.claim = set, log, objects, o.space.NewClaim()
+	p.set, p.log, p.objects, p.claim = set, log, objects, o.space.NewClaim(p.hasAllReplicas)
 	p.standing = reconcile.NewStanding(e, set, log)
 	p.leases = lease.New(e, set)
 	p.repairs = repair.New(e, repair.Deps{Set: set, Log: log, Objects: objects,
@@ -100,7 +100,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 
 	ack := func() { p.receiver.Ack() }
 	p.learner = recovery.NewLearner(e, recovery.LearnerDeps{Set: set, Log: log, Objects: objects,
-		Disk: p.disk, Window: &o.window, Space: o.space, TakeCopy: p.claim.TakeCopy, Ack: ack})
+		Disk: p.disk, Window: &o.window, Space: p.claim.ForLearner(), TakeCopy: p.claim.TakeCopy, Ack: ack})
 	p.reconciler = reconcile.NewReplica(e, reconcile.ReplicaDeps{Set: set, Log: log, Standing: p.standing, Objects: objects,
 		TakeSpace: p.claim.Take, Wake: p.touch, Ack: ack, Recover: p.learner.Recover})
 	p.receiver = replication.NewReplica(e, replication.ReplicaDeps{Set: set, Log: log, Objects: objects,
@@ -139,6 +139,9 @@ func (o *OSD) load(id wire.PGID) error {
 }
 
 func (p *pg) primary() bool { return p.set.Role == acting.Primary }
+
+// hasAllReplicas reports whether a learner would only move the PG, and add no protection.
+func (p *pg) hasAllReplicas() bool { return len(p.set.InSync) >= p.set.Pool().Size }
 
 // touch has flush called after the current batch of events.
 func (p *pg) touch() {

@@ -104,7 +104,7 @@ func (w *trio) run(ticks int) {
 						w.t.Errorf("%T to osd.%d: said to have the sum %08x, and has %08x", s.Msg, s.To, s.CRC, crc)
 					}
 					w.prefetch(s.To, s.Msg)
-					w.links[s.To].send(&Event{Kind: EvPeer, Now: w.now, From: inst(uint32(i)), Msg: s.Msg, Data: data, Sums: wire.SumBlocks(nil, data)})
+					w.links[s.To].send(&Event{Kind: EvPeer, Now: w.now, From: o.cfg.Instance, Msg: s.Msg, Data: data, Sums: wire.SumBlocks(nil, data)})
 					w.links[s.To].deliver(w.osds[s.To], w.now)
 				}
 			}

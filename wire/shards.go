@@ -8,6 +8,7 @@ const (
 	TShardReply
 	TShardQuery
 	TShardDelete
+	TShardsAudited
 )
 
 func init() {
@@ -16,10 +17,14 @@ func init() {
 	Register[ShardReply]()
 	Register[ShardQuery]()
 	Register[ShardDelete]()
+	Register[ShardsAudited]()
 }
 
 // MaxShardRefs limits the shards in a ShardQuery or ShardDelete.
 const MaxShardRefs = 256
+
+// BackgroundFillPct is how far work that can wait may fill a store: moving data, and encoding it.
+const BackgroundFillPct = 90
 
 // ShardRef names one stored copy of a shard. The ID is the interval of the primary that placed it
 // and a counter. It is never used again, not even for the same bytes.
@@ -48,6 +53,8 @@ type ShardPut struct {
 	CRC      uint32
 	// ForClient says that a write waits for it, and will be replicated if it is refused.
 	ForClient bool `wire:"optional,3"`
+	// FillLimit, unless 0, has the holder refuse the shard if its store would be fuller, in percent.
+	FillLimit uint8 `wire:"optional,7"`
 }
 
 // ShardUse says why a shard is read, which decides its priority and the answer.
@@ -59,6 +66,8 @@ const (
 	ShardForCopy                   // the bytes, at the pace of recovery
 	ShardForStat                   // the CRC that came with the shard
 	ShardForVerify                 // the CRC of the bytes on the disk
+	// ShardForReadBack is ShardForVerify at the pace of recovery. A holder below Level7 also sends the bytes.
+	ShardForReadBack
 )
 
 // ShardGet reads a range of a shard.
@@ -92,6 +101,9 @@ type ShardReply struct {
 	// Bad, with ShardCorrupt, lists the unreadable bytes of the range, by their offsets in the shard.
 	// The data has zeros in their place. If Bad is empty, none of the shard can be trusted.
 	Bad *BadRanges `wire:"optional,6"`
+	// Salvaged, in the answer to ShardForStat, says that the store may have lost any shard of the
+	// object's PG. ShardsAudited ends that.
+	Salvaged bool `wire:"optional,7"`
 }
 
 // BadRanges is a list behind a pointer, so that ShardReply stays comparable.
@@ -123,10 +135,18 @@ type ShardDelete struct {
 	Shards   []ShardRef
 }
 
+// ShardsAudited tells a holder that has said Salvaged that it lacks no shard of the PG any more.
+type ShardsAudited struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	PG       PGID
+	Holder   Instance // that was audited
+}
+
 // CodingStat is what a primary reports of the erasure-coded objects of a PG.
 type CodingStat struct {
 	_msgpack struct{} `msgpack:",as_array"`
-	// Counted is false while a new primary still counts. The other fields are then too low.
+	// Counted is false while a new primary still counts, and the other fields are then too low. It is
+	// also false until a restarted holder has shown that it still has its shards.
 	Counted      bool   `json:"counted"`
 	Objects      uint64 `json:"objects"`
 	Bytes        uint64 `json:"bytes"`         // of data that only shards hold
@@ -145,7 +165,7 @@ type CodingStat struct {
 	SpareDomains int32 `json:"spare_domains"`
 
 	Holders []OSDID `json:"holders"`         // that have shards, or would get new ones
-	Waits   string  `json:"waits,omitempty"` // why nothing is encoded or decoded
+	Waits   string  `json:"waits,omitempty"` // why nothing is encoded, decoded or moved
 
 	// The part of Bytes that is compressed, and how much more room it would take otherwise.
 	CompressedBytes   uint64 `json:"compressed_bytes,omitempty" wire:"optional,4"`
@@ -166,3 +186,6 @@ func (*ShardQuery) WireType() Type { return TShardQuery }
 
 // WireType implements Message.
 func (*ShardDelete) WireType() Type { return TShardDelete }
+
+// WireType implements Message.
+func (*ShardsAudited) WireType() Type { return TShardsAudited }

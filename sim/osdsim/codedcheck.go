@@ -235,6 +235,11 @@ func (p *codedPool) final() {
 	if left > 0 {
 		w.fail("EC6: the last reads of the coded pool are not answered\n%s", w.states())
 	}
+	// Beside a broken object, the reports do not show when encoding has ended. Replicas differ until then.
+	for i, entries := 0, -1; i < 120 && entries != len(p.logged) && w.err == nil; i++ {
+		entries = len(p.logged)
+		w.runFor(3 * second)
+	}
 	if w.opt.Seed%4 == 0 && w.err == nil {
 		p.remove()
 	}

@@ -89,6 +89,7 @@ func (m *Migration) Run(ctx context.Context, s *vfs.Session, tree Tree) (err err
 	if m.target.id, err = findDataPool(s.Maps, m.Pool); err != nil {
 		return err
 	}
+	m.target.askBacklog = func(ctx context.Context) (uint64, error) { return waitingBytes(ctx, s, m.target.id) }
 	if m.From != "" {
 		if m.from, err = findDataPool(s.Maps, m.From); err != nil {
 			return err
@@ -133,10 +134,15 @@ func (m *Migration) attempt(ctx context.Context, c *vfs.Call, file *candidate) e
 	}
 	defer m.moving.Delete(ino)
 	admit := func(ctx context.Context, n uint64) (func(), error) {
-		if err := m.target.checkRoom(); err != nil {
+		done, err := m.throttle.admit(ctx, n)
+		if err != nil {
 			return nil, err
 		}
-		return m.throttle.admit(ctx, n)
+		if err := m.target.takeRoom(ctx, n); err != nil {
+			done()
+			return nil, err
+		}
+		return done, nil
 	}
 	err = c.Client.MoveToPool(ctx, client.PoolMove{Ino: ino, Pool: m.target.id, From: m.from, Since: file.Unused.Since,
 		DryRun: m.DryRun, Admit: admit, Copied: func(n uint64) { m.copied.Add(n) }})
@@ -168,6 +174,8 @@ func (m *Migration) conclude(file *candidate, err error) {
 		m.stop(errCannotMove)
 	case errors.Is(err, syscall.ENOSPC):
 		m.stop(fmt.Errorf("the pool %q is too full: free space or add disks, and run the command again", m.Pool))
+	case errors.Is(err, errNoBacklog):
+		m.stop(err)
 	case errors.Is(err, syscall.EXDEV):
 		m.stop(notDataPool(m.Pool))
 	case errors.Is(err, syscall.EIO):

@@ -3,6 +3,7 @@ package scratch
 import (
 	"context"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 	"syscall"
@@ -20,16 +21,23 @@ const (
 	maxBytesInFlight = 64 << 20
 	// A migration leaves this share of a pool free. At 5 %, the writes of programs would fail.
 	keptFreeShare = 0.1
+	// reportPeriod is how long the monitors take to learn of a write. OSDs report to them every second.
+	reportPeriod = 2 * time.Second
 )
 
 // target is the pool that a migration fills.
 type target struct {
 	id   uint32
 	maps func() (*clustermap.OSDMap, *clustermap.FSMap)
+	// askBacklog returns the data of the pool that is still replicated, and will need room for its shards.
+	// Data rests for minutes before it is encoded, so the usage of the disks alone would come too late.
+	askBacklog func(context.Context) (uint64, error)
 
-	mu      sync.Mutex
-	epoch   wire.Epoch // of the map by which tooFull was judged
-	tooFull bool
+	mu       sync.Mutex
+	judgedAt time.Time
+	room     uint64 // as of then
+	// The migration's own bytes since then and in the period before, which the reports may lack.
+	recent, earlier uint64
 }
 
 func notDataPool(name string) error {
@@ -54,25 +62,64 @@ func findDataPool(maps func() (*clustermap.OSDMap, *clustermap.FSMap), name stri
 	return 0, fmt.Errorf("there is no pool %.100q: the data pools are %s", name, strings.Join(names, ", "))
 }
 
-// checkRoom returns ENOSPC once the pool is nearly full, by the usage that the map records.
-func (t *target) checkRoom() error {
+// takeRoom counts n more bytes as written to the pool, or returns ENOSPC if they would leave it nearly
+// full. Near that point it waits until the cluster's reports include what the migration has written.
+func (t *target) takeRoom(ctx context.Context, n uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if osds, _ := t.maps(); osds.Epoch != t.epoch {
-		t.epoch = osds.Epoch
-		t.tooFull = nearlyFull(osds.Space(t.id))
+	for {
+		if time.Since(t.judgedAt) >= reportPeriod {
+			room, err := t.judge(ctx)
+			if err != nil {
+				return err
+			}
+			t.room = room
+			t.judgedAt = time.Now()
+			t.earlier = t.recent
+			t.recent = 0
+		}
+		unreported := t.earlier + t.recent
+		if unreported+n <= t.room {
+			t.recent += n
+			return nil
+		}
+		if unreported == 0 {
+			return syscall.ENOSPC
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(time.Until(t.judgedAt.Add(reportPeriod))):
+		}
 	}
-	if t.tooFull {
-		return syscall.ENOSPC
-	}
-	return nil
 }
 
-// nearlyFull does not go by Avail, which is 0 for all pools while any is full. Files must be able to leave
+// judge returns the room on the disks of the replicas or on those of the shards, whichever is less.
+func (t *target) judge(ctx context.Context) (uint64, error) {
+	osds, _ := t.maps()
+	room := replicaRoom(osds.Space(t.id))
+	shardRoom, hasShards := osds.ShardRoom(t.id)
+	if !hasShards {
+		return room, nil
+	}
+	if osds.Pools[t.id].Coding.Class != "" { // otherwise encoding frees more on those disks than it takes
+		backlog, err := t.askBacklog(ctx)
+		if err != nil {
+			return 0, fmt.Errorf("%w: %w", errNoBacklog, err)
+		}
+		shardRoom -= min(backlog, shardRoom)
+	}
+	return min(room, shardRoom), nil
+}
+
+// replicaRoom does not go by Avail, which is 0 for all pools while any is full. Files must be able to leave
 // that one.
-func nearlyFull(s clustermap.PoolSpace) bool {
+func replicaRoom(s clustermap.PoolSpace) uint64 {
+	if s.Limit == wire.NoOSD {
+		return math.MaxUint64
+	}
 	free := float64(s.Avail + s.Reserve)
-	return s.Limit != wire.NoOSD && free < keptFreeShare*(free+float64(s.Used))
+	return uint64(max(free-keptFreeShare*(free+float64(s.Used)), 0))
 }
 
 // throttle limits the memory and the rate of a migration.

@@ -7,6 +7,7 @@ package vfs
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -135,6 +136,11 @@ func (s *Session) Cluster() wire.UUID { return s.mons.OSDMap().Cluster }
 // Maps returns the latest ones.
 func (s *Session) Maps() (*clustermap.OSDMap, *clustermap.FSMap) {
 	return s.mons.OSDMap(), s.mons.FSMap()
+}
+
+// MonCommand sends a command to the monitors.
+func (s *Session) MonCommand(ctx context.Context, words ...string) (json.RawMessage, error) {
+	return connect.MonCommand(ctx, s.mons, words...)
 }
 
 // Close waits for the calls in progress, makes all changes durable and ends the session. When ctx

@@ -29,7 +29,7 @@ var table = []struct {
 		wire.TScrubReq, wire.TScrubMap, wire.TObjFetch, wire.TObjFetched, wire.TObjMend, wire.TObjBad,
 		wire.TLeaseReq, wire.TLeaseGrant, wire.TLeaseReleased, wire.TReadLeaseReq, wire.TReadLease,
 		wire.TOSDPing, wire.TOSDPong, wire.TOSDRoute, wire.TProbe,
-		wire.TShardPut, wire.TShardGet, wire.TShardReply, wire.TShardQuery, wire.TShardDelete}},
+		wire.TShardPut, wire.TShardGet, wire.TShardReply, wire.TShardQuery, wire.TShardDelete, wire.TShardsAudited}},
 
 	{wire.KindMDS, wire.RoleClient, []wire.Type{
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,

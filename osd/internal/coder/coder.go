@@ -1,11 +1,11 @@
 // Package coder is the primary's side of erasure coding in one PG (docs/internals/erasure.md). It
 // fetches coded bytes for clients' operations and stores their whole objects (direct.go). In the
 // background it encodes, decodes, checks, rebuilds and moves shards. Compression is a step of encoding
-// (compress.go), and frames.go undoes it.
+// (compress.go), and frames.go undoes it. audit.go finds the shards that a restarted holder has lost.
 //
 //	writes ──▶ resting ──┐                     ┌─ encode: read, put all shards, log the map
 //	tally ───▶ walks ────┼──▶ one task at ──▶ ─┼─ decode: gather, log the blocks
-//	reads ───▶ damage ───┘    a time           └─ move:   gather, put some shards, log the map
+//	reads ───▶ damage ───┘    a time           └─ move:   gather, put some shards, read them back, log the map
 //
 // Its only durable state is the block maps of the objects, and their marks of attempts to compress.
 // Start at work.go.
@@ -53,7 +53,14 @@ type Coder struct {
 	lastID    wire.Version
 	task      *task
 	direct    []*DirectWrite // see maxDirectBytes
+	staged    []*staged      // oldest first
 	pause     backoff        // after holders have refused shards, or have not answered
+
+	// The work that can wait has pauses of its own, so that a full holder delays no rebuild.
+	movesPause, encodingPause backoff
+	fullHolder                wire.OSDID // that has refused such work last
+
+	instances map[wire.OSDID]wire.Instance // of the holders of the present series (witnesses.go)
 
 	epoch   wire.Epoch   // for which wanted was computed
 	wanted  []wire.OSDID // the PG's holders
@@ -70,6 +77,7 @@ type knowledge struct {
 	resting resting
 	damage  []*damage
 	scrub   Scrubbed
+	audit   audit
 
 	lost     []string // see seekLost
 	rechecks []*recheck
@@ -86,7 +94,7 @@ type basis struct {
 
 // New returns the coder of a PG.
 func New(e *env.Env, d Deps) *Coder {
-	c := &Coder{Deps: d, env: e}
+	c := &Coder{Deps: d, env: e, instances: map[wire.OSDID]wire.Instance{}}
 	c.rules = newRules(c)
 	return c
 }
@@ -104,9 +112,10 @@ func (c *Coder) NewInterval() {
 		c.Shared.running--
 		c.retry(t)
 	}
+	c.dropStaged(func(*staged) bool { return true }) // another primary may call them garbage
 	c.Shared.withdraw(c)
 	c.dropped = nil // the holders' sweeps find them
-	for _, w := range []*walk{&c.census, &c.moves, &c.checks, &c.conversions, &c.search} {
+	for _, w := range []*walk{&c.census, &c.moves, &c.checks, &c.conversions, &c.search, &c.audit.sample.walk, &c.audit.full.walk} {
 		w.reading = false
 	}
 	if c.Set.Role != acting.Primary {
@@ -125,6 +134,7 @@ func (c *Coder) refresh() bool {
 		return false
 	}
 	c.epoch, c.wanted = m.Epoch, m.Holders(c.Set.PG)
+	c.noteRestarts()
 	if b := (basis{pool.Coding, pool.Size, pool.PGNum}); b != c.basis {
 		if b.pgNum != c.basis.pgNum {
 			c.damage = slices.DeleteFunc(c.damage, func(d *damage) bool { return !c.owns(d.name) })
@@ -135,6 +145,7 @@ func (c *Coder) refresh() bool {
 	}
 	if outlook := c.describeHolders(); outlook != c.outlook { // what failed may succeed now
 		c.outlook, c.pause = outlook, backoff{}
+		c.movesPause, c.encodingPause = backoff{}, backoff{}
 		c.moves.pause, c.conversions.pause, c.search.pause = backoff{}, backoff{}, backoff{}
 		for _, d := range c.damage {
 			d.pause = backoff{}
@@ -162,6 +173,7 @@ func (c *Coder) Tick() {
 	if c.task != nil && c.task.ready != nil {
 		c.commit(c.task)
 	}
+	c.auditTick()
 	c.beginWalks()
 	c.seekLost()
 	c.seekTurn()
@@ -223,7 +235,10 @@ func (c *Coder) stateOf(name string) (s objectState) {
 }
 
 // backoff spaces out attempts that keep failing.
-type backoff struct{ until, span int64 }
+type backoff struct {
+	until, span int64
+	refused     bool // a holder had no room
+}
 
 func (b *backoff) fail(now, limitNs int64) {
 	b.span = min(max(2*b.span, second), limitNs)

@@ -128,7 +128,12 @@ func (c *Coder) store(t *task, was object.Stat, m *blockmap.Map, holders []wire.
 	for i, holder := range holders {
 		m.Shards = append(m.Shards, blockmap.Shard{Holder: holder, ID: c.newID(), CRC: e.crcs[i]})
 	}
-	c.put(t, m.Shards, e.shards, e.buffers, func() bool { return c.install(t, was, m) })
+	d := delivery{shards: m.Shards, data: e.shards, buffers: e.buffers, noRoom: &c.encodingPause,
+		fillLimit: func(holder wire.OSDID) uint8 { return c.encodingLimit(holder, was, m) }}
+	c.put(t, d, func() {
+		c.encodingPause = backoff{}
+		c.whenAllowed(t, func() bool { return c.install(t, was, m) })
+	})
 }
 
 // install logs the entry that frees the local blocks (EC3). Work on layers reads outside the core,

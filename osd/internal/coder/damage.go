@@ -143,7 +143,7 @@ func (c *Coder) check(t *task, m *blockmap.Map) {
 		c.askShard(x, t.name, s, 0, m.ShardBytes(), use)
 	}
 	x.poll = func() {
-		if x.age() < taskPatienceNs && slices.ContainsFunc(x.calls, func(k *call) bool { return k.reply == nil && c.env.Map.IsUp(k.to) }) {
+		if x.awaitsReply() && x.age() < taskPatienceNs {
 			return
 		}
 		x.close()

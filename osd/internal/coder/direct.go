@@ -111,7 +111,7 @@ func (w *DirectWrite) poll() {
 	for i, k := range w.x.calls {
 		h := holders[k.to.ID]
 		switch {
-		case !e.Map.IsUp(k.to):
+		case !w.c.reachable(k.to, w.m.Shards[i].ID):
 			failed = true
 		case w.acked[i]:
 		case k.reply != nil && k.reply.Status == wire.ShardOK:
@@ -144,7 +144,7 @@ func (w *DirectWrite) Storing() bool { return w.state == storing }
 
 // Map returns the block map to log, or nil if the data must go to the replicas.
 func (w *DirectWrite) Map() *blockmap.Map {
-	if w.state != stored || slices.ContainsFunc(w.m.Shards, func(s blockmap.Shard) bool { return !w.c.env.Map.IsUp(s.Holder) }) {
+	if w.state != stored || slices.ContainsFunc(w.m.Shards, func(s blockmap.Shard) bool { return !w.c.reachable(s.Holder, s.ID) }) {
 		return nil
 	}
 	return w.m

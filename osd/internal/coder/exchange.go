@@ -71,6 +71,11 @@ func (x *exchange) tick() {
 	x.poll()
 }
 
+// awaitsReply reports whether a holder that is up has not answered yet.
+func (x *exchange) awaitsReply() bool {
+	return slices.ContainsFunc(x.calls, func(k *call) bool { return k.reply == nil && x.c.env.Map.IsUp(k.to) })
+}
+
 func (x *exchange) age() int64 { return x.c.env.Now - x.beganAt }
 
 func (x *exchange) close() {

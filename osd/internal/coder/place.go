@@ -3,12 +3,18 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// maxPutPauseNs is the longest time for which a PG rests after holders have failed to store shards.
-const maxPutPauseNs = 30 * second
+const (
+	// maxPutPauseNs is the longest time for which a PG rests after holders have failed to store shards.
+	maxPutPauseNs = 30 * second
+	// lastWritablePct is just below the use at which an OSD stops the writes of all clients.
+	lastWritablePct = 94
+)
 
 // newID is never given twice for one object, since an interval has only one run of one primary.
 func (c *Coder) newID() wire.Version {
@@ -25,65 +31,78 @@ func (c *Coder) nextHolders() []wire.Member {
 	return holders
 }
 
-// put stores shards, and goes on with ready once all of them are durable (EC2). It takes over
-// the buffers, which hold the data.
-func (c *Coder) put(t *task, shards []blockmap.Shard, data, buffers [][]byte, ready func() bool) {
+// delivery is the shards that a task stores.
+type delivery struct {
+	shards  []blockmap.Shard
+	data    [][]byte
+	buffers [][]byte // that hold the data, and that put takes over
+
+	// Work that can wait sets these. A holder without room then delays only that kind of work.
+	fillLimit func(holder wire.OSDID) uint8 // see wire.ShardPut
+	noRoom    *backoff
+}
+
+// put stores shards, and goes on with then once all of them are durable (EC2).
+func (c *Coder) put(t *task, d delivery, then func()) {
 	x := c.newExchange()
-	x.buffers = buffers
-	for i, s := range shards {
-		ref := wire.ShardRef{Object: t.name, ID: s.ID}
-		t.placed = append(t.placed, placedShard{s.Holder, ref})
-		x.ask(s.Holder, data[i], func(seq uint64) wire.Message {
-			return &wire.ShardPut{Seq: seq, Store: s.Holder.UUID, Pool: c.Set.PG.Pool, Shard: ref, CRC: s.CRC}
+	x.buffers = d.buffers
+	for i, s := range d.shards {
+		put := &wire.ShardPut{Store: s.Holder.UUID, Pool: c.Set.PG.Pool, Shard: wire.ShardRef{Object: t.name, ID: s.ID}, CRC: s.CRC}
+		if d.fillLimit != nil {
+			put.FillLimit = d.fillLimit(s.Holder.ID)
+		}
+		t.placed = append(t.placed, placedShard{s.Holder, put.Shard})
+		x.ask(s.Holder, d.data[i], func(seq uint64) wire.Message {
+			put.Seq = seq
+			return put
 		})
 	}
-	failed := func(k *call) bool { return !c.env.Map.IsUp(k.to) || k.reply != nil && k.reply.Status != wire.ShardOK }
 	x.poll = func() {
+		refused := slices.IndexFunc(x.calls, func(k *call) bool { return k.reply != nil && k.reply.Status != wire.ShardOK })
 		switch {
-		case slices.ContainsFunc(x.calls, failed) || x.age() > taskPatienceNs:
+		case refused >= 0 && d.noRoom != nil:
+			x.close()
+			c.fullHolder = x.calls[refused].to.ID
+			d.noRoom.fail(c.env.Now, maxPutPauseNs)
+			d.noRoom.refused = true
+			c.abandon(t)
+		case refused >= 0 || !c.allReachable(t.placed) || x.age() > taskPatienceNs:
 			x.close()
 			c.pause.fail(c.env.Now, maxPutPauseNs)
 			c.abandon(t)
-		case !slices.ContainsFunc(x.calls, func(k *call) bool { return k.reply == nil }):
+		case !x.awaitsReply():
 			x.close()
-			c.whenAllowed(t, ready)
+			then()
 		}
 	}
 }
 
-// move copies or rebuilds shards of one object. Writes may go on meanwhile, since they change no
-// shard. The old copies stay until the entry that names the new ones has committed.
-func (c *Coder) move(t *task, m *blockmap.Map) {
-	plan := c.transfers(m.Code(), m.Shards, c.damagedIDs(t.name))
-	if len(plan) == 0 {
-		c.finish(t)
-		return
+// reachable reports whether a new shard may still be logged. After a restart of its holder it may be
+// gone, and the audit of that holder would not have asked for it.
+func (c *Coder) reachable(holder wire.Member, id wire.Version) bool {
+	c.refresh()
+	return c.env.Map.IsUp(holder) && c.inPresentSeries(id)
+}
+
+func (c *Coder) allReachable(placed []placedShard) bool {
+	return !slices.ContainsFunc(placed, func(p placedShard) bool { return !c.reachable(p.holder, p.ref.ID) })
+}
+
+// encodingLimit returns how far a new generation may fill a holder, in percent, or 0 for no limit
+// beyond the holder's own. Encoding must be able to relieve full disks, and must not fill others.
+func (c *Coder) encodingLimit(holder wire.OSDID, was object.Stat, m *blockmap.Map) uint8 {
+	isCrowded := func(mb wire.Member) bool {
+		o := c.env.Map.OSDs[mb.ID]
+		return o.Used > o.Total/100*wire.BackgroundFillPct
 	}
-	g := &gather{name: t.name, m: m, n: m.ShardBytes(), use: wire.ShardForCopy}
-	for _, p := range plan {
-		g.wanted = append(g.wanted, p.index)
+	frees := was.Allocated >= m.ShardBytes() // on each member
+	switch {
+	case frees && acting.Contains(c.Set.InSync, holder):
+		return 0
+	case !frees || c.basis.coding.Class != "" || !slices.ContainsFunc(c.Set.InSync, isCrowded):
+		return wire.BackgroundFillPct
+	case c.env.Map.Full: // only deleting and encoding can end that
+		return 0
 	}
-	c.gather(g, func(all [][]byte, err error) {
-		if err != nil {
-			c.abandon(t)
-			return
-		}
-		next := slices.Clone(m.Shards)
-		var moved []blockmap.Shard
-		var data [][]byte
-		for _, p := range plan {
-			s := &next[p.index]
-			s.Holder, s.ID = p.to, c.newID()
-			all[p.index] = c.rules.rebuilt(s, all[p.index], g.n)
-			moved, data = append(moved, *s), append(data, all[p.index])
-		}
-		c.put(t, moved, data, all, func() bool {
-			if now := c.stateOf(t.name); now.blocks != nil && slices.Equal(now.blocks.Shards, m.Shards) {
-				c.scrub.Mended += uint64(c.mends(t.name, next))
-				now.blocks.Shards = next
-				c.log(t, now.blocks.Step())
-			}
-			return true
-		})
-	})
+	return lastWritablePct
 }

@@ -17,6 +17,7 @@ const (
 	encode
 	decode
 	move
+	confirm // the second half of a move
 	check
 	compress // encode, with an attempt to compress
 	expand   // encode what is compressed now
@@ -122,8 +123,9 @@ func (c *Coder) usualConversion() action {
 
 // transfer puts a shard on another holder.
 type transfer struct {
-	index int
-	to    wire.Member
+	index    int
+	to       wire.Member
+	rebuilds bool // the old copy cannot be read
 }
 
 func (c *Coder) member(id wire.OSDID) wire.Member {
@@ -135,7 +137,7 @@ func (c *Coder) member(id wire.OSDID) wire.Member {
 //
 // A shard that cannot be read is rebuilt on any free holder, which only adds protection. Those that
 // can be read move all together or not at all, since a mixture of the old and the new holders might
-// crowd one failure domain (EC7).
+// crowd one failure domain (EC7). They can wait, so a plan never has both kinds.
 func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []wire.Version) (plan []transfer) {
 	var dead, misplaced []int
 	free, up := slices.Clone(c.wanted), 0
@@ -148,7 +150,7 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 		case at >= 0 && state != gone:
 			free = slices.Delete(free, at, at+1)
 			if bad && state == unasked {
-				plan = append(plan, transfer{i, s.Holder})
+				plan = append(plan, transfer{i, s.Holder, true})
 			}
 		case bad || state != unasked:
 			dead = append(dead, i)
@@ -160,11 +162,12 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 		return nil
 	}
 	free = slices.DeleteFunc(free, func(id wire.OSDID) bool { return !c.env.Map.OSDs[id].Up })
-	if code == c.code() && len(c.wanted) == len(shards) && len(free) == len(dead)+len(misplaced) {
-		dead = append(dead, misplaced...)
+	leaving, rebuilds := dead, len(plan)+len(dead) > 0
+	if !rebuilds && code == c.code() && len(c.wanted) == len(shards) && len(free) == len(misplaced) {
+		leaving = misplaced
 	}
-	for n, i := range dead[:min(len(dead), len(free))] {
-		plan = append(plan, transfer{i, c.member(c.rules.newHolder(free, n))})
+	for n, i := range leaving[:min(len(leaving), len(free))] {
+		plan = append(plan, transfer{i, c.member(c.rules.newHolder(free, n)), rebuilds})
 	}
 	return plan
 }

@@ -20,7 +20,7 @@ type rules struct {
 	sameVersion func(now, was object.Stat) bool
 	// mayDelete reports whether the entry that dropped a shard is committed (EC4).
 	mayDelete func(droppedBy wire.Version) bool
-	// placing reports whether the task in progress may yet log shards of an object (EC4).
+	// placing reports whether the task in progress or a staged move may yet log shards of an object (EC4).
 	placing func(name string) bool
 	// placesDirectly reports whether a direct write may yet log a map with this shard (EC4).
 	placesDirectly func(id wire.Version) bool
@@ -54,7 +54,7 @@ func newRules(c *Coder) rules {
 		awaited:     func(w *DirectWrite) []bool { return w.acked },
 		sameVersion: func(now, was object.Stat) bool { return now.Version == was.Version },
 		mayDelete:   func(droppedBy wire.Version) bool { return !c.Log.Committed().Less(droppedBy) },
-		placing:     func(name string) bool { return c.task != nil && c.task.name == name },
+		placing:     func(name string) bool { return c.task != nil && c.task.name == name || c.stagedOf(name) != nil },
 		placesDirectly: func(id wire.Version) bool {
 			return slices.ContainsFunc(c.direct, func(w *DirectWrite) bool { return w.m.Names(id) })
 		},

@@ -14,6 +14,8 @@ const maxTasks = 4
 type Shared struct {
 	// RestNs is how long an object must go unwritten before it is encoded.
 	RestNs int64
+	// ReadBackNs is how long the new copy of a sound shard lies on its holder before it is read back.
+	ReadBackNs int64
 	// MinBytes is the size below which objects stay replicated.
 	MinBytes uint64
 	// DirectBytes is the size from which whole objects are encoded as they are written.

@@ -3,6 +3,7 @@ package coder
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -61,7 +62,10 @@ func (t *tally) add(s objectState, sign int64) {
 }
 
 func (c *Coder) anyMovable() bool {
-	return slices.ContainsFunc(c.tally.groups, func(g *group) bool { return len(c.transfers(g.code, g.shards, nil)) > 0 })
+	return slices.ContainsFunc(c.tally.groups, func(g *group) bool {
+		plan := c.transfers(g.code, g.shards, nil)
+		return len(plan) > 0 && (plan[0].rebuilds || c.env.Now >= c.movesPause.until)
+	})
 }
 
 // holderIDs lists the OSDs that have shards of this PG, or may get some.
@@ -79,6 +83,13 @@ func (c *Coder) holderIDs() (ids []wire.OSDID) {
 	if c.task != nil {
 		for _, p := range c.task.placed {
 			ids = append(ids, p.holder.ID)
+		}
+	}
+	for _, s := range c.staged {
+		for _, p := range s.placed {
+			if !slices.Contains(ids, p.holder.ID) {
+				ids = append(ids, p.holder.ID)
+			}
 		}
 	}
 	for _, w := range c.direct {
@@ -145,7 +156,7 @@ func (c *Coder) Stat() *wire.CodingStat {
 		return nil
 	}
 	t := &c.tally
-	s := &wire.CodingStat{Counted: !c.census.listing, Objects: uint64(t.objects), Bytes: uint64(t.bytes),
+	s := &wire.CodingStat{Counted: c.counted(), Objects: uint64(t.objects), Bytes: uint64(t.bytes),
 		ShardBytes: uint64(t.shardBytes), WaitingBytes: uint64(max(t.waiting, 0)), Lost: uint64(t.broken),
 		SpareOSDs: math.MaxInt8, SpareDomains: math.MaxInt8, Holders: c.holderIDs()}
 	s.CompressedBytes, s.CompressionSaving = c.Compressed()
@@ -157,7 +168,7 @@ func (c *Coder) Stat() *wire.CodingStat {
 	}
 	// judge returns whether such objects are degraded, and whether they are lost.
 	judge := func(k int, shards []blockmap.Shard, d *damage) (bool, bool) {
-		up := c.sound(shards, c.worstRow(d, unasked), unasked)
+		up := slices.DeleteFunc(c.sound(shards, c.worstRow(d, unasked), unasked), c.doubted)
 		s.SpareOSDs, s.SpareDomains = min(s.SpareOSDs, int32(len(up)-k)), min(s.SpareDomains, c.spareDomains(up, k))
 		return len(up) < len(shards), len(c.sound(shards, c.worstRow(d, down), down)) < k
 	}
@@ -179,6 +190,9 @@ func (c *Coder) Stat() *wire.CodingStat {
 		_, lost := judge(d.blocks.K, d.blocks.Shards, d)
 		count(&s.Degraded, 1, !wasDegraded)
 		count(&s.Lost, 1, lost && !wasLost)
+	}
+	if s.Waits == "" && (s.WaitingBytes > 0 && c.encodingPause.refused || s.Misplaced > 0 && c.movesPause.refused) {
+		s.Waits = fmt.Sprintf("osd.%d is nearly full", c.fullHolder)
 	}
 	s.LostNames = c.lostNames(s.Lost)
 	if len(t.groups) == 0 && len(c.damage) == 0 {

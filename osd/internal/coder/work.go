@@ -14,6 +14,7 @@ type task struct {
 	action  action
 	walk    *walk // that found it, if any
 	placed  []placedShard
+	staged  *staged            // that it confirms
 	ready   func() (done bool) // logs its entries; set once everything else is done
 	readyAt int64
 }
@@ -44,8 +45,10 @@ func (c *Coder) advanceWalks() {
 		c.tally.add(s, +1)
 		return false
 	})
+	c.continueRound(&c.audit.sample)
+	c.continueRound(&c.audit.full)
 	c.advance(&c.moves, func(name string, s objectState) bool {
-		return s.blocks != nil && len(c.transfers(s.blocks.Code(), s.blocks.Shards, c.damagedIDs(name))) > 0
+		return s.blocks != nil && len(c.plan(name, s.blocks)) > 0
 	})
 	c.advance(&c.checks, func(_ string, s objectState) bool { return s.blocks != nil })
 	c.advance(&c.conversions, func(name string, s objectState) bool {
@@ -80,11 +83,13 @@ func (c *Coder) source() func() *task {
 			r.pause.fail(c.env.Now, maxRepairPauseNs)
 			return &task{name: r.name, action: check}
 		}
+	case c.stagedDue():
+		return c.takeStaged
 	case len(c.moves.todo) > 0:
 		return from(&c.moves, move)
 	case len(c.checks.todo) > 0:
 		return from(&c.checks, check)
-	case c.obstacle(c.usualConversion()) != "":
+	case c.obstacle(c.usualConversion()) != "" || c.env.Now < c.encodingPause.until:
 		return nil
 	case c.resting.ready(c.env.Now - c.restNs()):
 		return func() *task { return &task{name: c.resting.pop(), action: encode} }
@@ -123,6 +128,8 @@ func (c *Coder) beginTask() {
 		switch s := c.stateOf(t.name); {
 		case t.action == move && s.blocks != nil:
 			c.move(t, s.blocks)
+		case t.action == confirm:
+			c.readBack(t, t.staged, &c.movesPause)
 		case t.action == check && s.blocks != nil:
 			c.check(t, s.blocks)
 		case t.action == check:
@@ -150,8 +157,7 @@ func (c *Coder) whenAllowed(t *task, ready func() bool) {
 
 func (c *Coder) commit(t *task) {
 	switch {
-	case c.Set.BelowMinSize() || c.env.Now-t.readyAt > taskPatienceNs,
-		slices.ContainsFunc(t.placed, func(p placedShard) bool { return !c.env.Map.IsUp(p.holder) }):
+	case c.Set.BelowMinSize() || c.env.Now-t.readyAt > taskPatienceNs || !c.allReachable(t.placed):
 		c.abandon(t)
 	case !c.Held(t.name) && t.ready():
 		c.finish(t)

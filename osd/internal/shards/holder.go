@@ -57,10 +57,11 @@ func ParseName(name string) (wire.ShardRef, bool) {
 type Deps struct {
 	Store     object.Store
 	Disk      *sched.Scheduler
-	TakeSpace func(n uint64, forClient bool) bool
+	TakeSpace func(n uint64, put *wire.ShardPut) bool
 	Buffer    func(n int) []byte
-	// Submit hands changes to the store, which answers with Stored. Without any it removes the PG.
-	Submit func(pg wire.PGID, changes []object.Change, seq uint64)
+	// Submit hands changes to the store, which answers with Stored. Without changes and values it
+	// removes the PG.
+	Submit func(pg wire.PGID, changes []object.Change, meta []wire.KV, seq uint64)
 }
 
 // Holder serves the shards of one OSD.
@@ -81,6 +82,7 @@ type Holder struct {
 	submitted           uint64
 	waiters             map[uint64][]func() // by transaction in flight
 	sweeper             sweeper
+	salvaged            map[uint32][]byte // by pool; see SalvagedKey
 }
 
 type request struct {
@@ -93,16 +95,17 @@ type load struct{ requests, bytes uint64 }
 // New returns the holder of an OSD.
 func New(e *env.Env, d Deps) *Holder {
 	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}, readers: map[readKey][]func(Bytes){}}
+	h.salvaged = map[uint32][]byte{}
 	h.ackPut, h.maySweep = h.ackWhenDurable, h.hasRoomToSweep
 	h.badRange = func(block wire.Extent) wire.Extent { return block }
 	h.lane = d.Disk.NewShardLane(h.whenStored)
 	return h
 }
 
-func (h *Holder) submit(pool uint32, changes []object.Change) {
+func (h *Holder) submit(pool uint32, changes []object.Change, meta ...wire.KV) {
 	h.submitted++
 	h.waiters[h.submitted] = nil
-	h.Submit(PG(pool), changes, h.submitted)
+	h.Submit(PG(pool), changes, meta, h.submitted)
 }
 
 // whenStored calls then once the last transaction is durable.
@@ -133,7 +136,7 @@ func (h *Holder) admit(r request, l *load, bytes uint64) func(Bytes) {
 	return func(b Bytes) {
 		delete(h.requests, r)
 		l.requests, l.bytes = l.requests-1, l.bytes-bytes
-		reply := &wire.ShardReply{Seq: r.seq, Status: b.Status, CRC: b.CRC}
+		reply := &wire.ShardReply{Seq: r.seq, Status: b.Status, CRC: b.CRC, Salvaged: b.salvaged}
 		if len(b.bad) > 0 {
 			reply.Bad = &wire.BadRanges{List: b.bad}
 		}
@@ -168,10 +171,14 @@ func (h *Holder) OnGet(from wire.OSDID, m *wire.ShardGet) {
 	case wire.ShardForClient:
 		class, l = sched.Urgent, &h.clients
 		h.Disk.ClientOp()
-	case wire.ShardForCopy:
+	case wire.ShardForCopy, wire.ShardForReadBack:
 		class = sched.CopyRead
 	}
-	answer := h.admit(request{from, m.Seq}, l, min(m.Len, wire.MaxObjectBytes))
+	bytes := min(m.Len, wire.MaxObjectBytes)
+	if m.Use == wire.ShardForStat {
+		bytes = 0
+	}
+	answer := h.admit(request{from, m.Seq}, l, bytes)
 	if answer == nil {
 		return
 	}
@@ -179,6 +186,7 @@ func (h *Holder) OnGet(from wire.OSDID, m *wire.ShardGet) {
 		var b Bytes
 		h.lane.Read(class, func() { b = h.read(m) }, func() {
 			h.lane.Copied(uint64(len(b.Data)))
+			b.salvaged = m.Use == wire.ShardForStat && h.needsAudit(wire.ObjectID{Pool: m.Pool, Name: m.Shard.Object})
 			answer(b)
 		})
 	}
@@ -232,7 +240,7 @@ func (h *Holder) read(m *wire.ShardGet) Bytes {
 		at = next
 	}
 	b.CRC = crc32.Checksum(b.Data, castagnoli)
-	if m.Use == wire.ShardForVerify {
+	if m.Use == wire.ShardForVerify || m.Use == wire.ShardForReadBack {
 		b.Data = nil
 	}
 	return b

@@ -80,7 +80,7 @@ func (h *Holder) nextStep(p *put) (object.Change, int) {
 
 func (h *Holder) writeStep(p *put) {
 	c, n := h.nextStep(p)
-	if !h.mayWrite(p) || !h.TakeSpace(object.Growth(c.Muts), p.ForClient) {
+	if !h.mayWrite(p) || !h.TakeSpace(object.Growth(c.Muts), p.ShardPut) {
 		p.answer(Bytes{Status: wire.ShardRefused})
 		return
 	}

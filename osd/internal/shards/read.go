@@ -25,6 +25,7 @@ type Bytes struct {
 
 	shardCRC uint32
 	bad      []wire.Extent // see wire.ShardReply
+	salvaged bool          // likewise
 }
 
 // ReadDirect reads a range that a primary has named to a client. Beyond the limits it refuses.

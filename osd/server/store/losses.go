@@ -21,6 +21,9 @@ const (
 // shardPools is set in the pool of a PG that holds shards (osd/internal/shards).
 const shardPools = 1 << 31
 
+// shardsSalvagedKey names the value of such a PG that says that any shard may be missing.
+const shardsSalvagedKey = "salvaged"
+
 func (p *pgState) setPhase(phase byte) {
 	p.setMeta(phaseKey, binary.BigEndian.AppendUint64([]byte{phase}, 0))
 }
@@ -39,7 +42,7 @@ func (g gap) touches(pg wire.PGID) bool {
 
 // losses is what a salvage could not read. The name of a lost object is not known, so the unit of loss
 // is the PG: one that may lack something is marked as salvaged, and is then nobody's source.
-// Shards need no mark, since their primary knows which there must be.
+// A hidden PG with shards gets a mark of its own, and the primaries then ask for each shard.
 type losses struct {
 	gaps     map[byte][]gap // by bucket
 	partial  [][]byte       // keys of the objects whose omap has a gap
@@ -149,6 +152,11 @@ func (l *losses) mark(s *Store) error {
 		if lacksLog || l.logStart || l.logFile || hasPartial[p.id] || slices.ContainsFunc(p.recordKeys(), l.lacksRecords) {
 			p.setPhase(phaseSalvaged)
 			l.marked++
+		}
+	}
+	for _, p := range s.pgs {
+		if p.id.Pool&shardPools != 0 {
+			p.setMeta(shardsSalvagedKey, []byte{1})
 		}
 	}
 	if l.outdated {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/repairlog"
 	"github.com/capstan-fs/capstan/osd"
+	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -217,6 +218,23 @@ func TestOutdatedRecordHasItsPGCompared(t *testing.T) {
 		t.Errorf("%d objects are lost and %d PGs marked", lost, marked)
 	}
 	noError(t, s.Close())
+}
+
+func TestASalvageMarksTheShards(t *testing.T) {
+	dir, hidden := crashedStore(t), wire.PGID{Pool: 1 | shardPools}
+	s := mustOpen(t, dir, salvageOptions())
+	tx := put("shard", 1, 0, salvageData(1))
+	tx.PG = hidden
+	noError(t, storetest.Do(s, tx))
+	noError(t, s.Close())
+	editFile(t, filepath.Join(dir, metaName), func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("of the PG"), []byte("of the QG")) })
+	for range 2 { // the mark is stored
+		s = mustOpen(t, dir, salvageOptions())
+		if got := s.Meta(hidden, shards.SalvagedKey); len(got) != 1 {
+			t.Errorf("the hidden PG has the values %v", s.Meta(hidden, ""))
+		}
+		noError(t, s.Close())
+	}
 }
 
 func TestOSDTakesASalvagedPGWithoutItsValues(t *testing.T) {

@@ -45,6 +45,7 @@ var codes = []codeInfo{
 	{"SHARDS_LOST", sevError, "Erasure-coded objects have too few shards left; reads of the missing ranges fail with EIO.", "start the OSDs that are down; otherwise rewrite or remove the files, which `capstan damage ls` lists"},
 	{"SHARDS_UNAVAILABLE", sevError, "Too many OSDs with shards are down; reads of their ranges wait.", "start the OSDs that are down; after `capstan osd out N` those reads fail instead"},
 	{"SHARDS_DEGRADED", sevWarn, "Erasure-coded objects lack some shards, and survive fewer failures.", "start the OSDs that are down; once one is out, its shards are rebuilt on other OSDs"},
+	{"SHARDS_UNCHECKED", sevWarn, "Primaries are still counting their shards, or asking restarted OSDs for them.", "wait, and stop no OSD meanwhile; if it lasts, `capstan pg ls` shows the PGs that are not active"},
 	{"SHARDS_UNPLACEABLE", sevWarn, "Too few OSDs or failure domains are left for a pool's profile. New data stays replicated.", "add OSDs, or choose a narrower profile with `capstan pool set NAME ec K+M`"},
 	{"POOL_SIZE_ONE", sevWarn, "A pool has one replica (an open cluster of one OSD on loopback excepted).", "join more servers, or run `capstan pool set NAME size 3`"},
 	{"REPLICAS_SHARE_HOST", sevWarn, "Replicas of a PG share a CRUSH host, or an IP address other than loopback.", "add hosts, or give each OSD its real host with `capstan osd crush move N host=NAME`"},

@@ -59,9 +59,12 @@ func (s *Status) warnOfShards(c *mon.PoolCoding) {
 	case c.Lost > 0:
 		s.warnFirst(warn("SHARDS_LOST", subject, "", "%s: %d objects have too few shards left", subject, c.Lost))
 	case c.SpareOSDs < 0:
-		s.warnFirst(warn("SHARDS_UNAVAILABLE", subject, "", "%s: too many holders of shards are down, and some reads wait", subject))
+		s.warnFirst(warn("SHARDS_UNAVAILABLE", subject, "", "%s: too many holders of shards are down or lack shards, and some reads may wait", subject))
 	case c.Degraded > 0:
 		s.warn(warn("SHARDS_DEGRADED", subject, "", "%s: %d objects lack shards", subject, c.Degraded))
+	}
+	if !c.Counted {
+		s.warn(warn("SHARDS_UNCHECKED", subject, "", "%s: it is not known yet whether the OSDs have all shards", subject))
 	}
 	if c.Unplaceable != "" {
 		s.warn(warn("SHARDS_UNPLACEABLE", subject, "", "%s", c.Unplaceable))
@@ -79,9 +82,13 @@ func CodingText(c mon.PoolCoding) string {
 		parts = append(parts, waiting)
 	}
 	if c.Misplaced > 0 {
-		parts = append(parts, fmt.Sprintf("%d objects to move", c.Misplaced))
+		moving := fmt.Sprintf("%d objects to move", c.Misplaced)
+		if c.Waits != "" && c.WaitingBytes == 0 {
+			moving += ", which wait because " + c.Waits
+		}
+		parts = append(parts, moving)
 	}
-	if c.Objects > 0 && c.SpareOSDs >= 0 {
+	if c.Counted && c.Objects > 0 && c.SpareOSDs >= 0 {
 		survives := "survives the loss of " + counted(c.SpareOSDs, "OSD")
 		if c.Domain != "osd" {
 			survives += " or " + counted(c.SpareDomains, c.Domain)
