@@ -32,6 +32,8 @@ type codedPool struct {
 	harmed []*node // that have lost shards
 	wasOut bool    // an OSD has been down and out, so reads may have failed
 
+	hadBroken bool // a report was read without its work that waits
+
 	logged   map[objectVersion]*blockMap // by each entry that changed an object
 	current  map[string]committedMap
 	contents map[shardOf][]byte
@@ -177,6 +179,7 @@ func (p *codedPool) reports() []*wire.CodingStat {
 			if s.PG == pg.String() && s.Active && s.Interval == cfg.Interval {
 				all[num] = s.Coding
 				if s.Coding != nil && s.Broken > 0 { // what has no sound replica cannot be encoded
+					p.hadBroken = true
 					all[num] = new(*s.Coding)
 					all[num].WaitingBytes, all[num].Misplaced = 0, 0
 				}

@@ -236,9 +236,9 @@ func (p *codedPool) final() {
 		w.fail("EC6: the last reads of the coded pool are not answered\n%s", w.states())
 	}
 	// Beside a broken object, the reports do not show when encoding has ended. Replicas differ until then.
-	for i, entries := 0, -1; i < 120 && entries != len(p.logged) && w.err == nil; i++ {
+	for i, entries := 0, -1; p.hadBroken && i < 20 && entries != len(p.logged) && w.err == nil; i++ {
 		entries = len(p.logged)
-		w.runFor(3 * second)
+		w.runFor(15 * second)
 	}
 	if w.opt.Seed%4 == 0 && w.err == nil {
 		p.remove()
