@@ -33,6 +33,13 @@ func (v *triageView) current() *clustermap.OSDMap {
 
 func (v *triageView) Ranks(host string) int { return v.leader.ranksByHost()[host] }
 
+func (v *triageView) MonitorHosts() (hosts []string) {
+	for _, in := range v.leader.state.Mon.Mons {
+		hosts = append(hosts, triage.HostOf(in.Addr))
+	}
+	return hosts
+}
+
 func (v *triageView) Hosts() []string {
 	if m := v.current(); v.hosts == nil {
 		hosts := map[string]bool{}

@@ -30,6 +30,8 @@ type Cluster interface {
 	Ranks(host string) int
 	// Hosts lists those with an OSD that is up, or has only fallen silent.
 	Hosts() []string
+	// MonitorHosts has one entry for each monitor.
+	MonitorHosts() []string
 }
 
 // Place has the names that an administrator knows.

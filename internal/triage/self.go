@@ -3,6 +3,8 @@ package triage
 import (
 	"fmt"
 	"slices"
+
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // A leader that misses most hosts is more likely to be at fault than they are. It then takes nobody for
@@ -92,9 +94,34 @@ func (j *Judge) examineInbound(now int64) {
 	}
 }
 
+// sharesDeafness reports whether most monitors, this one included, are on hosts that reach none of the silent
+// hosts. Those are then dead, as after the loss of a large rack, and another leader would miss them too.
+func (j *Judge) sharesDeafness(now int64) bool {
+	const answeredMs = 500
+	silent := map[string]bool{}
+	for _, host := range j.roster.hosts {
+		silent[host] = !slices.ContainsFunc(j.roster.byHost[host], func(d *daemon) bool { return now-d.heardAt < doubtAfter })
+	}
+	reachesSilent := func(from *daemon) bool {
+		return from.reporting(now) && slices.ContainsFunc(from.links, func(s wire.LinkState) bool {
+			to := j.roster.find(s.Peer)
+			return to != nil && silent[to.host] && s.SilentMs < answeredMs
+		})
+	}
+	monitors, sharing := j.cluster.MonitorHosts(), 0
+	for _, host := range monitors {
+		daemons := j.roster.byHost[host]
+		reports := !silent[host] && slices.ContainsFunc(daemons, func(d *daemon) bool { return d.reporting(now) })
+		if host == j.home || reports && !slices.ContainsFunc(daemons, reachesSilent) {
+			sharing++
+		}
+	}
+	return 2*sharing > len(monitors)
+}
+
 // Yield says why another monitor should lead, or returns "".
 func (j *Judge) Yield(now int64) string {
-	if deaf := j.deafFor(now); deaf >= yieldAfter {
+	if deaf := j.deafFor(now); deaf >= yieldAfter && (j.unheardSince != 0 || !j.sharesDeafness(now)) {
 		return fmt.Sprintf("messages of most servers have not reached it for %d s", deaf/second)
 	}
 	if s := j.find(hostPart(j.home), Network); s != nil && (s.confirmed || !s.eitherEnd && now >= j.calmAt) {

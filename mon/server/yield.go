@@ -93,8 +93,7 @@ func (d *Daemon) watchFitness() {
 		if reason == "" || time.Now().Before(pauseEnd) || r.State() != raft.Leader || !d.parts.trans.abstention.mayLead(term) {
 			continue
 		}
-		if !d.othersCanElect(term) {
-			d.sleep(askTimeout)
+		if !d.awaitElectors(witness{term, time.Now()}) {
 			continue
 		}
 		d.log.Warn().Str("reason", reason).Msg("leaving the leadership to another monitor")
@@ -108,17 +107,27 @@ func (d *Daemon) watchFitness() {
 	}
 }
 
-// othersCanElect reports whether a majority without this monitor answers it, and is not known to have
-// slow disks too.
-func (d *Daemon) othersCanElect(term uint64) bool {
+// awaitElectors reports whether othersCanElect holds within askTimeout. Earlier answers do not count:
+// the power cut that has made the leader doubt itself may have taken a monitor too.
+func (d *Daemon) awaitElectors(doubt witness) bool {
+	for !d.othersCanElect(doubt) {
+		if time.Since(doubt.sent) > askTimeout || !d.sleep(tickEvery) {
+			return false
+		}
+	}
+	return true
+}
+
+// othersCanElect reports whether a majority without this monitor has answered it since the doubt, and is
+// not known to have slow disks too.
+func (d *Daemon) othersCanElect(doubt witness) bool {
 	voters, fit := 0, 0
-	lately := witness{term, time.Now().Add(-diskPatience)}
 	for _, m := range d.Quorum() {
 		if !m.Voter {
 			continue
 		}
 		voters++
-		if m.Member == d.member || !d.parts.trans.majority([]QuorumMember{m}, d.member, lately) {
+		if m.Member == d.member || !d.parts.trans.majority([]QuorumMember{m}, d.member, doubt) {
 			continue
 		}
 		if d.diskDelay() < slowDisk || d.hasQuickDisk(nameOf(m.Member)) {

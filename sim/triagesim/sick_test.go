@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/triage"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -229,6 +230,32 @@ func TestADeadServerReturnsAtOnceUntilItIsUnsteady(t *testing.T) {
 	w.wantDown(host(2))
 	w.wantFinding(triage.Unsteady, "osd.4 on host2", "")
 	w.repair()
+}
+
+// The hosts 0 to 2 have the monitors, and the leader misses the six hosts of a large rack.
+func TestALeaderStaysIfTheOtherMonitorsMissTheSameHosts(t *testing.T) {
+	inRack := func(d *daemon) bool { return d.host >= 3 }
+	for name, c := range map[string]struct {
+		fault
+		yields bool
+	}{
+		"power cut":          {fault{dead: inRack}, false},
+		"only it is cut off": {fault{unheard: inRack}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, shape{hosts: 9, disks: 1})
+			for n := range 3 {
+				w.apply(&mon.MonSet{Info: clustermap.MonInfo{Name: fmt.Sprint("host", n), Addr: fmt.Sprintf("10.0.0.%d:6789", n)}})
+			}
+			w.elect()
+			w.run(10)
+			w.inject(c.fault)
+			w.run(7)
+			if w.yielded != c.yields {
+				t.Errorf("it has asked to yield: %v", w.yielded)
+			}
+		})
+	}
 }
 
 func TestASickLeaderYieldsAndBlamesNobodyElse(t *testing.T) {
