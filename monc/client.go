@@ -39,6 +39,9 @@ type Config struct {
 
 	// OnMonMap, if set, is called with each MonMap received, on the connection's reader.
 	OnMonMap func(*clustermap.MonMap)
+
+	// Growth, if set, lets a new client pass over a monitor that has returned from an old image.
+	Growth GrowthStore
 }
 
 // Client is safe for use by any number of goroutines.
@@ -54,6 +57,7 @@ type Client struct {
 
 	maps     mapState
 	auth     authWatch
+	growth   growthWatch
 	settings settingsState
 	rates    atomic.Pointer[wire.RateLimits]
 
@@ -62,7 +66,8 @@ type Client struct {
 	leader     route // where the last redirect or search pointed; used once
 	next       int   // address to try
 	lastErr    error
-	leaderless bool // the last monitor that answered knew of no leader
+	leaderless bool  // the last monitor that answered knew of no leader
+	passedOver error // names the last stale monitor
 	tid        uint64
 	pending    map[uint64]*call
 
@@ -86,6 +91,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, done: make(chan struct{}), pending: map[uint64]*call{}, mismatch: make(chan error, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.maps.init()
+	c.growth.init(cfg.Growth)
 	c.auth.failed = make(chan error, 1)
 	go c.run()
 	select {
@@ -103,6 +109,8 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 		err := c.lastErr
 		if c.leaderless {
 			err = ErrNoLeader
+		} else if c.passedOver != nil {
+			err = c.passedOver
 		}
 		c.mu.Unlock()
 		if err == nil || errors.Is(err, context.Canceled) { // Close has cancelled the last dial
@@ -277,7 +285,11 @@ func (c *Client) serve(to route) (served bool, err error) {
 	}
 	defer conn.Close()
 	c.heard.Store(0)
-	c.subscribe(conn)
+	if c.growth.mayHaveForked() {
+		_ = conn.SendNow(0, &wire.MonSubscribe{}) // asks for whole maps; a failure closes the connection
+	} else {
+		c.subscribe(conn)
+	}
 	c.mu.Lock()
 	c.conn = conn
 	for tid, cl := range c.pending { // order does not matter: each has its own caller waiting
@@ -352,14 +364,22 @@ type handler struct {
 	err    error
 	closed chan struct{}
 	keys   *wire.KeyMap // the last on this connection
+	unfit  bool         // nothing that this monitor says counts
 }
 
 // Frames takes in maps and replies.
 func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
+	if h.unfit {
+		return
+	}
 	h.c.heard.Store(0)
 	for i := range batch {
 		switch m := batch[i].Msg.(type) {
 		case *wire.MonMaps:
+			if h.unfit = !h.c.accepts(conn.Peer().Addr, m); h.unfit {
+				conn.Close()
+				return
+			}
 			if err := h.completeKeys(m); err != nil { // a new connection begins with a whole map
 				h.c.cfg.Log.Warn().Err(err).Msg("the monitor's list of keys is unusable")
 				conn.Close()

@@ -71,6 +71,7 @@ func (c *Client) takeMaps(m *wire.MonMaps) error {
 	if len(m.MonMap) > 0 {
 		if mm, err := clustermap.DecodeMonMap(m.MonMap); err == nil {
 			c.mon.Store(mm)
+			c.growth.follow(m.Voters)
 			if c.cfg.OnMonMap != nil {
 				c.cfg.OnMonMap(mm)
 			}

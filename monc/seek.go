@@ -104,6 +104,6 @@ func (c *Client) leads(ctx context.Context, r route) bool {
 		c.leaderless = no.Leader == ""
 		c.mu.Unlock()
 	}
-	_, serves := reply.(*wire.MonMaps)
-	return err == nil && serves
+	maps, serves := reply.(*wire.MonMaps)
+	return err == nil && serves && c.accepts(r.addr, maps)
 }

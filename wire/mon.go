@@ -81,6 +81,17 @@ type MonMaps struct {
 	Rates *RateLimits `wire:"optional,3"` // likewise, for a client: those that can apply to its key
 
 	KeyChange *KeyMapChange `wire:"optional,6"` // in place of Keys
+
+	Voters *MonVoters `wire:"optional,7"` // with each MonMap
+}
+
+// MonVoters says whether a monitor is the only voter. A sole voter has returned from an old image if
+// its Index is below one of several voters.
+type MonVoters struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Sole     bool     `json:"sole"`
+	// Index is the end of its log when it became the only voter, or else an entry that several have committed.
+	Index uint64 `json:"index"`
 }
 
 // MonNotLeader answers any request to a monitor that does not lead.
@@ -337,6 +348,8 @@ func (*OSDStats) WireVersion() byte { return 3 }
 type MonHello struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
+
+	Standing *MonStanding `wire:"optional,7"` // of the monitor that asks
 }
 
 // MonStanding answers MonHello.
@@ -349,6 +362,9 @@ type MonStanding struct {
 	Members  []string // identities of that quorum
 
 	DiskWaitMs uint32 `wire:"optional,5"` // how long its disk takes for a write at present
+
+	Voters *MonVoters `wire:"optional,7"`
+	Leads  bool       `wire:"optional,7"`
 }
 
 // MonJoin asks the leader to take a monitor that has lost its store into the quorum again,

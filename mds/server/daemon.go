@@ -69,6 +69,7 @@ type Config struct {
 	Log         zerolog.Logger
 
 	OnMonMap func(*clustermap.MonMap) // see monc.Config
+	Growth   monc.GrowthStore         // likewise
 	Admin    *admin.Registry          // commands that tools may run over the network; nil: none
 
 	// BusyClock runs while the process works. Leave it nil if the daemon shares its process.
@@ -188,7 +189,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, fmt.Errorf("mds.%s: listen on %s: %w", cfg.Name, cfg.Listen, err)
 	}
 	d.self = msgr.Peer{Instance: newInstance(cfg.Name), Addr: l.Addr().String(), Cluster: cfg.Cluster}
-	d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log})
+	d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Growth: cfg.Growth, Self: d.self, Log: cfg.Log})
 	if err != nil {
 		l.Close()
 		return nil, fmt.Errorf("mds.%s: monitors: %w", cfg.Name, err)

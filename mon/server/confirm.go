@@ -17,6 +17,7 @@ type witnessTransport struct {
 	answered   chan struct{}
 	abstention abstention
 	first      firstElection
+	vetting    *vetting
 
 	mu   sync.Mutex
 	last map[raft.ServerID]witness
@@ -52,6 +53,13 @@ func (t *witnessTransport) record(id raft.ServerID, w witness) {
 		t.last[id] = w
 	}
 	poke(t.answered)
+}
+
+// lastAnswer is when the last request that a peer has accepted was sent.
+func (t *witnessTransport) lastAnswer(id raft.ServerID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.last[id].sent
 }
 
 // majority reports whether most voters were in the term of want after its time. self counts as one.

@@ -1,6 +1,12 @@
 package server
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/capstan-fs/capstan/mon"
+)
 
 // Demote takes a member's vote.
 func (d *Daemon) Demote(member string) error {
@@ -12,4 +18,34 @@ func NeverTireOfTheFirstElection() (undo func()) {
 	usual := firstElectionPatience
 	firstElectionPatience = 1 << 20
 	return func() { firstElectionPatience = usual }
+}
+
+// Doubt makes a leader ask whether it should yield, as its core does.
+func (d *Daemon) Doubt() { d.unfit <- "a test says so" }
+
+// Commit applies a change on a leader.
+func (d *Daemon) Commit(c mon.Change) error { return d.commit(c) }
+
+// RemoveFromRaft takes a member out of the quorum, and leaves the MonMap as it is.
+func (d *Daemon) RemoveFromRaft(member string) error {
+	return d.raft.Load().RemoveServer(raft.ServerID(member), 0, 0).Error()
+}
+
+// HoldMembership keeps the leader from changing the quorum by itself.
+func (d *Daemon) HoldMembership() (release func()) {
+	d.admitting.Lock()
+	return d.admitting.Unlock
+}
+
+// AddWithoutVote adds a member to the quorum.
+func (d *Daemon) AddWithoutVote(member, addr string) error {
+	return d.raft.Load().AddNonvoter(raft.ServerID(member), raftAddress(member, addr), 0, 0).Error()
+}
+
+// LastAnswer is when the named monitor last accepted this one as its leader.
+func (d *Daemon) LastAnswer(name string) time.Time { return d.lastAnswer(name) }
+
+// Abstains reports whether the monitor has yielded in its present term.
+func (d *Daemon) Abstains() bool {
+	return !d.parts.trans.abstention.mayLead(d.raft.Load().CurrentTerm())
 }

@@ -95,7 +95,7 @@ func (d *Daemon) isCurrent(m QuorumMember) bool {
 func (d *Daemon) promoteOthers(except string) error {
 	for _, m := range d.Quorum() {
 		if !m.Voter && nameOf(m.Member) != except && d.isCurrent(m) {
-			if err := d.await(d.raft.Load().AddVoter(raft.ServerID(m.Member), raft.ServerAddress(m.Addr), 0, 0)); err != nil {
+			if err := d.giveVote(raft.ServerID(m.Member), raft.ServerAddress(m.Addr)); err != nil {
 				return err
 			}
 		}
@@ -134,9 +134,13 @@ func (d *Daemon) checkShards(c mon.Change) error {
 
 // remove changes Raft before the MonMap: a server stops its monitor as soon as the map lacks it,
 // and by then its vote must not be needed.
-func (d *Daemon) remove(r removal) (ended auth.Removal, err error) {
+func (d *Daemon) remove(r removal) (auth.Removal, error) {
 	d.admitting.Lock()
 	defer d.admitting.Unlock()
+	return d.removeLocked(r)
+}
+
+func (d *Daemon) removeLocked(r removal) (ended auth.Removal, err error) {
 	if _, err := d.fsm.now().Apply(r.change); err != nil {
 		return ended, err
 	}

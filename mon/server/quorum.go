@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,6 +71,8 @@ func (d *Daemon) begin() error {
 	}
 	d.loop(d.watchFitness)
 	d.loop(d.replaceDeadMonitors)
+	d.loop(d.watchVoters)
+	d.loop(d.callMissing)
 	d.loop(d.watchClocks)
 	d.loop(d.seekMovedPeers)
 	d.loop(func() { d.disk.Run(d.ctx, d.cfg.Dir, "", d.log) })
@@ -210,6 +213,8 @@ func (d *Daemon) standing() *wire.MonStanding {
 		return s
 	}
 	s.Member = d.member
+	s.Voters = cmp.Or(d.voters.current.Load(), &wire.MonVoters{})
+	s.Leads = r.State() == raft.Leader
 	s.DiskWaitMs = uint32(d.diskDelay().Milliseconds())
 	// The entry after the first, which is the first configuration, is a leader's: somebody may
 	// have been told something.
@@ -275,6 +280,10 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 	if !known || nameOf(m.Member) != m.Name || m.RaftAddr == "" {
 		return no(mon.EPERM, fmt.Errorf("mon.%s is none of this cluster's monitors", m.Name))
 	}
+	heir, moving := heirIn(d.fsm.now())
+	if member, _ := memberNamed(d.Quorum(), m.Name); moving && heir.Name != m.Name && (!member.Voter || member.Member != m.Member) {
+		return no(mon.EAGAIN, fmt.Errorf("a monitor is being moved to %s", heir.Name))
+	}
 	if err := d.expectPeers(); err != nil {
 		return no(mon.EAGAIN, err)
 	}
@@ -289,6 +298,8 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 		switch {
 		case srv.ID == id && srv.Suffrage == raft.Voter:
 			return &wire.MonJoined{Voter: true}
+		case srv.ID == id && moving:
+			return &wire.MonJoined{} // the move gives it its vote
 		case srv.ID == id:
 			if wait := d.withholdVote(m); wait != nil {
 				return wait
@@ -296,7 +307,7 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 			if err := d.promoteOthers(m.Name); err != nil {
 				return no(mon.EAGAIN, err)
 			}
-			if err := d.await(r.AddVoter(id, addr, 0, 0)); err != nil {
+			if err := d.giveVote(id, addr); err != nil {
 				return no(mon.EAGAIN, err)
 			}
 			d.log.Info().Str("member", m.Member).Msg("votes")
@@ -319,16 +330,16 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 		return no(mon.EAGAIN, err)
 	}
 	d.lastAdded = addition{added.Index(), time.Now()}
-	if err := d.commit(&mon.MonSet{Info: clustermap.MonInfo{Name: m.Name, Addr: m.Addr, RaftAddr: m.RaftAddr}}); err != nil {
+	if err := d.setAddress(clustermap.MonInfo{Name: m.Name, Addr: m.Addr, RaftAddr: m.RaftAddr}); err != nil {
 		return no(mon.EAGAIN, err)
 	}
 	d.log.Info().Str("member", m.Member).Msg("listens")
 	return &wire.MonJoined{}
 }
 
-// hello asks the monitor at addr who it is.
+// hello asks the monitor at addr who it is. Each of the two learns from it whether its store is stale.
 func (d *Daemon) hello(addr string) (*wire.MonStanding, error) {
-	r, err := d.ask(addr, &wire.MonHello{Name: d.cfg.Name})
+	r, err := d.ask(addr, &wire.MonHello{Name: d.cfg.Name, Standing: d.standing()})
 	if err != nil {
 		return nil, err
 	}
@@ -336,6 +347,7 @@ func (d *Daemon) hello(addr string) (*wire.MonStanding, error) {
 	if !ok {
 		return nil, fmt.Errorf("monitor at %s answers %v", addr, r.WireType())
 	}
+	d.checkOwnStore(witnessedIn(addr, s))
 	return s, nil
 }
 
@@ -357,11 +369,15 @@ func (d *Daemon) watchQuorum() {
 		lost = time.Now()
 		for _, addr := range d.contacts() {
 			s, err := d.hello(addr)
-			if err == nil && d.leftOut(s) {
+			if err != nil || s.Voters != nil && d.outdated(s) {
+				continue
+			}
+			if d.leftOut(s) {
 				d.fatal(fmt.Errorf("%w by %v: remove %s and start again, it will be filled from the others", ErrReplaced, s.Members, d.cfg.Dir))
 				return
 			}
-			if err == nil && s.Index > d.raft.Load().LastIndex() && !slices.Contains(s.Members, d.member) {
+			if s.Index > d.raft.Load().LastIndex() && !slices.Contains(s.Members, d.member) {
+				d.joining.Store(true)
 				d.join() // it was removed, and the leader knows whether it has been added again
 				break
 			}

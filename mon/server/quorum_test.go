@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -100,6 +101,7 @@ type trio struct {
 	up   map[string]*server.Daemon
 
 	known []string
+	set   mon.Settings
 }
 
 func newTrio(t *testing.T) *trio {
@@ -118,7 +120,7 @@ func newTrio(t *testing.T) *trio {
 func (q *trio) start(names ...string) {
 	q.t.Helper()
 	for _, n := range names {
-		d, err := server.Start(q.t.Context(), server.Config{Net: q.net.from(n), Dir: filepath.Join(q.dir, n), Name: n, Addr: "mem:mon." + n, RaftAddr: "mem:raft." + n, Cluster: cluster, Mons: q.mons, KnownAddrs: q.known, RaftTimeout: 150 * time.Millisecond, Log: testLog(n)})
+		d, err := server.Start(q.t.Context(), server.Config{Net: q.net.from(n), Dir: filepath.Join(q.dir, n), Name: n, Addr: "mem:mon." + n, RaftAddr: "mem:raft." + n, Cluster: cluster, Mons: q.mons, KnownAddrs: q.known, Settings: q.set, RaftTimeout: 150 * time.Millisecond, Log: testLog(n)})
 		if err != nil {
 			q.t.Fatal(err)
 		}

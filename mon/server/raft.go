@@ -69,12 +69,15 @@ func (d *Daemon) openRaft(how beginning) error {
 	p.port = &raftPort{ready: make(chan struct{})}
 	p.peers = &streams{Listener: p.port, net: cfg.Net, self: raftAddress(d.member, cfg.self().RaftAddr), cluster: cfg.Cluster, open: map[*greeted]struct{}{}}
 	p.peers.moved = &d.moved
-	p.peers.stuck = func() bool { return d.diskDelay() >= deadDisk }
+	p.peers.mayAccept = d.checkStream
+	p.peers.mayDial = d.checkRecipient
 	// One request at a time turns off Raft's pipeline. After a failed append nobody reads the pipeline's
 	// replies, so a later send can block for good. The follower then gets heartbeats but no entries.
 	p.trans = newWitnessTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: p.peers, MaxPool: pooledStreams, MaxRPCsInFlight: 1, Timeout: 5 * time.Second, Logger: logger}))
 	p.trans.first = d.newFirstElection()
+	p.trans.vetting = d.newVetting()
+	d.loop(func() { p.trans.vetting.run(p.trans.NetworkTransport.Consumer()) })
 	if !d.has && how == bootstrap {
 		var servers []raft.Server
 		for _, in := range cfg.Mons {
@@ -91,6 +94,9 @@ func (d *Daemon) openRaft(how beginning) error {
 	p.raft, p.stopped = r, make(chan struct{})
 	p.markStopped = sync.OnceFunc(func() { close(p.stopped) })
 	d.raft.Store(r)
+	if err := d.loadVoters(); err != nil {
+		return err
+	}
 	if q := d.Quorum(); len(q) != 1 || q[0].Member != d.member {
 		return d.openRaftPort()
 	}

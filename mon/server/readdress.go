@@ -49,8 +49,5 @@ func (d *Daemon) readdress(member string) error {
 			return err
 		}
 	}
-	if want == known {
-		return nil
-	}
-	return d.commit(&mon.MonSet{Info: want})
+	return d.setAddress(want)
 }

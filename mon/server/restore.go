@@ -12,9 +12,10 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// restoredIndex is the log index of a restored state. It is far enough from an empty log that a
-// joining monitor gets no vote before it has the snapshot.
-const restoredIndex = 2 * caughtUpLogs
+// restoredIndex is the log index of a restored state. It is the time, to be above every index that a
+// host remembers of the old quorum. The host would otherwise take the restored monitor for an old image.
+// It is also far enough from an empty log that a joining monitor gets no vote before it has the snapshot.
+func restoredIndex() uint64 { return uint64(max(time.Now().UnixMicro(), 2*caughtUpLogs)) }
 
 // Restore creates the store dir, in which the named monitor holds state and is the only voter. It
 // has a new identity, so that no survivor of the old quorum can take it for a member. The other
@@ -39,7 +40,7 @@ func Restore(dir, name string, state mon.State) error {
 	}
 	addr, transport := raft.NewInmemTransport(raftAddress(d.member, info.RaftAddr))
 	quorum := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.member), Address: addr}}}
-	sink, err := parts.snaps.Create(raft.SnapshotVersionMax, restoredIndex, 1, quorum, 1, transport)
+	sink, err := parts.snaps.Create(raft.SnapshotVersionMax, restoredIndex(), 1, quorum, 1, transport)
 	if err == nil {
 		err = snapshot{state}.Persist(sink)
 	}

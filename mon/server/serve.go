@@ -22,6 +22,7 @@ type conn struct {
 	firstOSD   wire.Epoch // the first that it had or got; all that is known if it cannot use a delta
 	fs         wire.Epoch
 	mon        wire.Epoch
+	voters     *wire.MonVoters
 	keys       *wire.KeyMap
 	settings   *wire.Settings
 	rates      *wire.RateLimits
@@ -75,6 +76,9 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 	switch m := f.Msg.(type) {
 	case *wire.MonHello:
+		if m.Standing != nil {
+			h.d.checkOwnStore(witnessedIn(c.Peer().Addr, m.Standing))
+		}
 		_ = c.Send(f.Tid, h.d.standing())
 	case *wire.MonJoin:
 		if h.d.leader == nil {
@@ -315,8 +319,10 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 		m.FSMap = s.FS.EncodeFor(cn.c.Level())
 		always = true
 	}
-	if s.Mon.Epoch > cn.mon {
+	voters := d.voters.current.Load()
+	if s.Mon.Epoch > cn.mon || voters != cn.voters {
 		m.MonMap = s.Mon.Encode()
+		m.Voters = voters
 		always = true
 	}
 	keys := d.addKeys(m, cn, s.Keys)
@@ -332,6 +338,7 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 		return false
 	}
 	cn.settings, cn.rates = settings, s.Rates
+	cn.voters = voters
 	cn.keys = cmp.Or(keys, cn.keys)
 	if withOSD {
 		cn.osd, cn.firstOSD = max(cn.osd, s.OSD.Epoch), cmp.Or(cn.firstOSD, cn.osd, s.OSD.Epoch)

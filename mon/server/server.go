@@ -157,6 +157,10 @@ type Daemon struct {
 	started time.Time
 	agreed  agreedtime.Reference // by uptime
 
+	voters      votersRecord
+	stale       atomic.Bool                       // another monitor has exposed the store as an old image
+	firstServed atomic.Pointer[clustermap.OSDMap] // when it first took office; nil until then
+
 	events eventQueue
 	moved  movedPeers
 
@@ -333,7 +337,13 @@ func (d *Daemon) takeOffice() error {
 		d.fatal(err)
 		return err
 	}
-	if err := d.commit(&mon.MonSet{Info: d.info()}); err != nil {
+	if err := d.askBeforeServing(); err != nil {
+		return err
+	}
+	if err := d.noteVoters(); err != nil { // watchVoters repeats it, and a full disk must not cost the lead
+		d.log.Warn().Err(err).Msg("taking office all the same")
+	}
+	if err := d.setAddress(d.info()); err != nil {
 		return err
 	}
 	if err := d.leadKeys(); err != nil {
@@ -345,6 +355,11 @@ func (d *Daemon) takeOffice() error {
 	leader := mon.NewLeader(settings, now, d.fsm.now(), fresh) // it indexes all PGs
 	leader.SetAddr(d.info().Addr)
 	d.mu.Lock()
+	if d.stale.Load() {
+		d.mu.Unlock()
+		return errStale
+	}
+	d.firstServed.CompareAndSwap(nil, d.fsm.now().OSD)
 	d.term++
 	d.raftTerm, d.leader = raftTerm, leader
 	leader.SetFenceAges(&d.fenceAges)

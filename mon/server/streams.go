@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -49,7 +48,10 @@ type streams struct {
 	self    raft.ServerAddress
 	cluster wire.UUID
 	moved   *movedPeers // may be nil
-	stuck   func() bool // Raft cannot answer for now; may be nil
+
+	// Either may be nil. Its error refuses a stream.
+	mayAccept func() error
+	mayDial   func(member string) error
 
 	served sync.WaitGroup // streams that raft's transport still reads
 	mu     sync.Mutex
@@ -102,6 +104,11 @@ func (a raftAddr) String() string { return string(a) }
 // Dial implements raft.StreamLayer.
 func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	member, addr := splitRaftAddress(to)
+	if s.mayDial != nil {
+		if err := s.mayDial(member); err != nil {
+			return nil, err
+		}
+	}
 	if s.moved != nil {
 		addr = s.moved.resolve(member, addr)
 	}
@@ -164,8 +171,10 @@ func (g *greeted) Close() error {
 }
 
 func (g *greeted) greet() error {
-	if g.of.stuck != nil && g.of.stuck() {
-		return errors.New("the disk of this monitor hangs")
+	if g.of.mayAccept != nil {
+		if err := g.of.mayAccept(); err != nil {
+			return err
+		}
 	}
 	if err := g.SetReadDeadline(time.Now().Add(prefaceTimeout)); err != nil {
 		return err

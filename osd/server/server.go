@@ -48,6 +48,7 @@ type Config struct {
 	Log      zerolog.Logger
 
 	OnMonMap func(*clustermap.MonMap) // see monc.Config
+	Growth   monc.GrowthStore         // likewise
 	Admin    *admin.Registry          // commands that tools may run over the network; nil: none
 }
 
@@ -163,7 +164,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	d.repl = replNet{peers: map[wire.OSDID]peerAddr{}, changed: make(chan struct{}, 1), options: opt}
 	opt.Features |= wire.FeatureProbe
 	d.srv = msgr.ServeWith(l, d.self, netprobe.Accept(cfg.Admin.Accept(d.accept)), opt)
-	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log}); err != nil {
+	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Growth: cfg.Growth, Self: d.self, Log: cfg.Log}); err != nil {
 		return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)
 	}
 	keeper := &mapKeeper{d: d}

@@ -56,6 +56,11 @@ type Findings struct {
 
 // Check reads the whole store in dir, which need not exist, and changes nothing.
 func Check(dir string) (f Findings, err error) {
+	if mark, err := ReadStaleMark(dir); err != nil {
+		return f, err
+	} else if mark != nil {
+		return f, mark.Damage(dir)
+	}
 	if err := f.checkSnapshots(filepath.Join(dir, snapshotsDir)); err != nil {
 		return f, err
 	}

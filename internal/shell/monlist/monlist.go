@@ -74,7 +74,9 @@ const (
 var saves atomic.Int32
 
 // Remember saves the monitors of m if they have changed. It waits only briefly for the disk.
-func (l List) Remember(m *clustermap.MonMap) {
+func (l List) Remember(m *clustermap.MonMap) { l.saveBriefly(func() { l.save(m) }) }
+
+func (l List) saveBriefly(save func()) {
 	if l.Conf.Path == "" || saves.Load() >= maxSaves {
 		return
 	}
@@ -83,7 +85,7 @@ func (l List) Remember(m *clustermap.MonMap) {
 	go func() {
 		defer close(saved)
 		defer saves.Add(-1)
-		l.save(m)
+		save()
 	}()
 	select {
 	case <-saved:

@@ -21,6 +21,9 @@ func (s *server) command(role, dir string, args ...string) []string {
 }
 
 func (s *server) monCommand(context.Context) ([]string, error) {
+	if err := s.checkFork(); err != nil {
+		return nil, err
+	}
 	st := s.state
 	begin := "--join"
 	if st.Founder && exists(filepath.Join(encryption.PrivateDir(st.dir), auth.SeedFile)) { // the monitor deletes it once the cluster exists
@@ -32,6 +35,9 @@ func (s *server) monCommand(context.Context) ([]string, error) {
 
 func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
 	if err := d.checkDatabaseMounted(); err != nil {
+		return nil, err
+	}
+	if err := s.checkForked(d); err != nil {
 		return nil, err
 	}
 	if err := s.mendOSD(d); err != nil {

@@ -52,6 +52,9 @@ type server struct {
 
 	kubeletFile string
 
+	endRun      context.CancelCauseFunc // of the present run
+	forkSettled atomic.Bool             // the monitor may set its stale store aside
+
 	stateMu sync.Mutex
 	state   *state
 
@@ -76,7 +79,7 @@ func Serve(ctx context.Context, o Options) error {
 		}
 		defer s.forwardHangups()()
 		exporter := s.serveMetrics(ctx)
-		err = s.run(ctx)
+		err = s.runUntilStopped(ctx)
 		retired := errors.Is(err, errRetired)
 		if retired {
 			s.env.Log.Info().Msg("this server is retired, and stops")
@@ -157,9 +160,29 @@ func (s *server) chooseDisks(o Options) error {
 	return st.save()
 }
 
+// runUntilStopped starts all daemons anew after they have run in a second cluster.
+func (s *server) runUntilStopped(ctx context.Context) error {
+	for {
+		running, end := context.WithCancelCause(ctx)
+		s.endRun = end
+		err := s.run(running)
+		end(nil)
+		if !errors.Is(context.Cause(running), errForked) {
+			return err
+		}
+		s.env.Log.Warn().Err(errForked).Msg("starting all daemons anew")
+		if err := s.killForked(); err != nil {
+			return err
+		}
+	}
+}
+
 func (s *server) run(ctx context.Context) error {
 	if !s.awaitAddress(ctx) {
 		return nil
+	}
+	if err := s.settleFork(); err != nil {
+		return err
 	}
 	if s.state.Monitor {
 		s.start("mon", "monitor", s.monCommand)

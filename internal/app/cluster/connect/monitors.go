@@ -115,12 +115,24 @@ func (e *Env) FreeOSD(ctx context.Context) (int, error) {
 
 // DialMonitorsAs is DialMonitors for a caller that has its own instance.
 func (e *Env) DialMonitorsAs(ctx context.Context, self wire.Instance) (*monc.Client, error) {
+	return e.dialMonitors(ctx, self, e.Monitors().Addrs())
+}
+
+// DialMonitorsVia is DialMonitors for a caller that knows of a further monitor, which is tried first.
+func (e *Env) DialMonitorsVia(ctx context.Context, addr string) (*monc.Client, error) {
+	return e.dialMonitors(ctx, NewInstance(wire.KindTool, 0), append([]string{addr}, e.Monitors().Addrs()...))
+}
+
+func (e *Env) dialMonitors(ctx context.Context, self wire.Instance, addrs []string) (*monc.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember,
+	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: addrs, OnMonMap: e.Monitors().Remember, Growth: e.Monitors(),
 		Self: msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}, Log: e.Log})
 	if errors.Is(err, msgr.ErrFeatures) || errors.Is(err, msgr.ErrRefused) || msgr.AuthFailed(err) {
 		return nil, err
+	}
+	if errors.Is(err, monc.ErrStaleMonitor) {
+		return nil, fmt.Errorf("%w. Start the other monitors, or delete %s if the whole cluster was put back on purpose", errors.Unwrap(err), e.Monitors().GrowthPath())
 	}
 	if errors.Is(err, monc.ErrNoLeader) {
 		return nil, fmt.Errorf("%w: there is no quorum among %s; start the missing ones", monc.ErrNoLeader, strings.Join(e.Conf.MonAddrs, ", "))

@@ -32,7 +32,7 @@ func startMDS(ctx context.Context, e *connect.Env, name, dir, listen string, bus
 		d.serveEncryption(ctx, encryption.NewAgent(e.Conf, source))
 		base := mdsserver.Config{
 			Net: e.Net, Name: name, Listen: listen,
-			MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Cluster: e.Conf.Cluster, Admin: d.admin,
+			MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Growth: e.Monitors(), Cluster: e.Conf.Cluster, Admin: d.admin,
 			Log: e.Log.With().Str("daemon", "mds."+name).Logger(), Wrong: e.SeededBugs(),
 			BusyClock: busy, Cores: int(lean.Cores()),
 			Connected: func(cfg *mdsserver.Config, cluster *wire.Settings) { configureMDS(cfg, d.settings.Start(cluster)) },

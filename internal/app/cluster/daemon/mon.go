@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
+	"github.com/capstan-fs/capstan/internal/base/raftstore"
 	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -105,6 +106,14 @@ func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datad
 // StartMon starts a monitor on its directory. A non-empty listen overrides the configured address.
 // With an empty directory the monitor creates the cluster or joins it.
 func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
+	d, err := startMon(ctx, e, name, dir, listen)
+	if errors.Is(err, raftstore.ErrStale) && e.RaftListen == "" { // the others may just have exposed it
+		return startMon(ctx, e, name, dir, listen)
+	}
+	return d, err
+}
+
+func startMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
 	return start(ctx, e, dir, "mon", "mon."+name, func(d *Daemon) error {
 		if err := d.openMonStore(ctx); err != nil {
 			return err

@@ -39,6 +39,11 @@ func (d *Daemon) replaceDamagedMonStore(ctx context.Context, name string) (empti
 		return false, err
 	}
 	d.env.Log.Error().Err(damage).Msg("this monitor's store is damaged")
+	if errors.Is(damage, raftstore.ErrStale) {
+		if err := d.learnMonitorsFromWitness(ctx); err != nil {
+			d.env.Log.Warn().Err(err).Msg("the monitor that has exposed the store leads to no quorum")
+		}
+	}
 	if obstacle := d.checkOthersServe(ctx, name); obstacle != nil {
 		if err == nil { // it can run with a flaw
 			return false, nil
@@ -56,6 +61,20 @@ func (d *Daemon) replaceDamagedMonStore(ctx context.Context, name string) (empti
 	return true, os.RemoveAll(d.dir.File(joinedFile)) // those monitors may have moved
 }
 
+// learnMonitorsFromWitness saves the cluster's monitors for this host, whose image may know none of them.
+func (d *Daemon) learnMonitorsFromWitness(ctx context.Context) error {
+	mark, err := raftstore.ReadStaleMark(d.dir.File(monStoreDir))
+	if mark == nil {
+		return err
+	}
+	m, err := d.env.DialMonitorsVia(ctx, mark.Witness)
+	if err != nil {
+		return err
+	}
+	m.Close()
+	return nil
+}
+
 // checkOthersServe fails unless there is a quorum without this monitor, which does not listen yet.
 func (d *Daemon) checkOthersServe(ctx context.Context, name string) error {
 	if !hasOtherMonitors(d.env) {
@@ -68,7 +87,11 @@ func (d *Daemon) checkOthersServe(ctx context.Context, name string) error {
 // serveMonStore adds the admin commands, and restarts the monitor when a read finds damage.
 func (d *Daemon) serveMonStore(run *monserver.Daemon) {
 	dir := d.dir.File(monStoreDir)
-	d.ShouldRestart = func(_ context.Context, err error) bool { return errors.Is(err, raftstore.ErrDamaged) }
+	d.ShouldRestart = func(_ context.Context, err error) bool {
+		// A server has to see the mark of a stale store first, for the sake of its other daemons.
+		forServer := errors.Is(err, raftstore.ErrStale) && d.env.RaftListen != ""
+		return errors.Is(err, raftstore.ErrDamaged) && !forServer
+	}
 	report, err := raftstore.Report(dir)
 	if err != nil {
 		report = err.Error()

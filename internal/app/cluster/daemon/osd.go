@@ -28,7 +28,7 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 			return errors.Join(err, encryption.CloseDevice(dir))
 		}
 		run, err := osdserver.Start(ctx, osdserver.Config{
-			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Admin: d.admin,
+			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Growth: e.Monitors(), Admin: d.admin,
 			Cluster: e.Conf.Cluster, Log: e.Log.With().Str("daemon", name).Logger(),
 			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: osdClass(e, dir),
 			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: device},

@@ -44,7 +44,7 @@ func askMons(ctx context.Context, e *connect.Env, m *clustermap.MonMap) []MonSta
 		}
 		wg.Go(func() {
 			out[i] = MonStatus{Name: "mon." + in.Name, Addr: addr}
-			out[i].State, out[i].Why = AskMon(ctx, e, addr)
+			out[i].State, out[i].Why = askMon(ctx, e, addr, clustermap.Growth{MonEpoch: m.Epoch})
 		})
 	}
 	wg.Wait()
@@ -54,6 +54,13 @@ func askMons(ctx context.Context, e *connect.Env, m *clustermap.MonMap) []MonSta
 // AskMon finds a monitor's state by sending a command that only the leader executes. The others
 // reply with the leader's address.
 func AskMon(ctx context.Context, e *connect.Env, addr string) (state, why string) {
+	return askMon(ctx, e, addr, clustermap.Growth{})
+}
+
+// leadsItself is why a monitor from an early image is outside the quorum.
+const leadsItself = "it has returned from an old image, and leads a second cluster whose writes will be dropped"
+
+func askMon(ctx context.Context, e *connect.Env, addr string, known clustermap.Growth) (state, why string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	c, err := msgr.DialCaller(ctx, e.Net, addr, msgr.Peer{Instance: connect.NewInstance(wire.KindTool, 0), Cluster: e.Conf.Cluster}, nil)
@@ -68,6 +75,12 @@ func AskMon(ctx context.Context, e *connect.Env, addr string) (state, why string
 	r, _, err := c.Call(ctx, &wire.MonCommand{Args: words})
 	if err != nil {
 		return MonSilent, shortCause(err)
+	}
+	if reply, is := r.(*wire.MonCommandReply); is {
+		var own clustermap.MonMap
+		if json.Unmarshal(reply.JSON, &own) == nil && known.Outdates(nil, &own) {
+			return MonAlone, leadsItself
+		}
 	}
 	if no, is := r.(*wire.MonNotLeader); !is {
 		return MonLeads, ""
@@ -97,7 +110,11 @@ func (s *Status) addMons(mons []MonStatus) {
 		case MonSilent:
 			s.warn(warn("MON_DOWN", m.Name, fmt.Sprintf("start it (%s)", s.launcher.Start(m.Name)), "%s at %s does not answer: %s", m.Name, m.Addr, m.Why))
 		case MonAlone:
-			s.warn(warn("MON_DOWN", m.Name, "it joins by itself when the other monitors reach it; its log names those that it cannot reach", "%s at %s is not in the quorum: %s", m.Name, m.Addr, m.Why))
+			do := "it joins by itself when the other monitors reach it; its log names those that it cannot reach"
+			if m.Why == leadsItself {
+				do = "let the other monitors reach it; if it runs a release before 0.7.0, stop its server and set that up anew with `capstan server rm` and `capstan join`"
+			}
+			s.warn(warn("MON_DOWN", m.Name, do, "%s at %s is not in the quorum: %s", m.Name, m.Addr, m.Why))
 		}
 	}
 }

@@ -1,0 +1,63 @@
+package raftstore
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/capstan-fs/capstan/internal/base/atomicfile"
+)
+
+const (
+	// VotersFile says whether the monitor is the only voter, and since which entry.
+	VotersFile = "voters.json"
+	staleFile  = "stale.json"
+)
+
+// ErrStale is the damage of a store that has a StaleMark.
+var ErrStale = errors.New("it is an old copy, from the time when this monitor was the only voter")
+
+// StaleMark makes Check find a store damaged, until the store is set aside.
+type StaleMark struct {
+	Witness string `json:"witness"` // the address of a monitor with a newer log
+	// Served says that the monitor has led a cluster of its own since its start. OSDs have booted in that.
+	Served bool    `json:"served"`
+	OSDs   []int32 `json:"osds,omitempty"`
+}
+
+// Damage describes the marked store in dir.
+func (m StaleMark) Damage(dir string) error {
+	dropped := ""
+	if m.Served {
+		dropped = ". It has led a second cluster, and the writes made in that are dropped"
+	}
+	return fmt.Errorf("%s is %w: %w; the monitor at %s has a newer log%s", dir, ErrDamaged, ErrStale, m.Witness, dropped)
+}
+
+// Save marks the store in dir.
+func (m StaleMark) Save(dir string) error {
+	b, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(filepath.Join(dir, staleFile), b, 0o600)
+}
+
+// ReadStaleMark returns nil if the store in dir has no mark.
+func ReadStaleMark(dir string) (*StaleMark, error) {
+	path, mark := filepath.Join(dir, staleFile), &StaleMark{}
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(b, mark)
+	}
+	if err != nil {
+		return nil, classify(path, err)
+	}
+	return mark, nil
+}
