@@ -172,10 +172,10 @@ old-cluster: test-binaries build-wrongclock # the guides for servers, on a clust
 	CAPSTAN_BIN=$(WRONG_CLOCK_BIN) CAPSTAN_TEST_AGE_DAYS=365 RUN=$${RUN:-'^Test(GuidesOnServers|DisasterRecoveryGuide|RepairGuide.*)$$'} .ci/testrun mount
 
 faults: export CAPSTAN_BIN ?= $(WRONG_CLOCK_BIN)
-faults: faults-binaries build-wrongclock # kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters MOUNT=plain|pod|squashed FAULTS=regexp LASTS=seconds RUN=seed
+faults: faults-binaries build-wrongclock # kills, pauses, partitions, full disks and power loss under checkers; POOL=kinds|all CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters MOUNT=plain|pod|squashed FAULTS=regexp LASTS=seconds RUN=seed
 	$(FAULTS_RUN) '^TestFaults$$/($(RUN))'
 
-fault-damage: faults-binaries # each stored structure of a server with each fault of a disk, during a power cut; RUN=plain|encrypted FAULTS=regexp SEED=n
+fault-damage: faults-binaries # each stored structure of a server with each fault of a disk, during a power cut; POOL=kinds|all RUN=plain|encrypted|drain|migration FAULTS=regexp SEED=n
 	$(FAULTS_RUN) '^TestDamage$$/($(RUN))'
 
 fault-bugs: export CAPSTAN_BIN = $(CURDIR)/bin/seededbugs/capstan

@@ -17,51 +17,98 @@ import (
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
 )
 
-// TestDamage harms each stored structure of one server in each way, during a power cut of all.
+// The faults of TestDamage that are not in the tables of structures.
+const (
+	olderImage    = "older-image" // all disks of the server
+	lateOSDs      = "late-osds"
+	badDrain      = "bad-drain"
+	fullMigration = "full-migration"
+)
+
+// TestDamage harms each stored structure of one server in each way, during a power cut of all. Unless
+// $POOL names them, the kinds of pool with shards get only the faults that concern shards.
 func TestDamage(t *testing.T) {
 	onRequest(t, "fault-damage")
 	only, err := regexp.Compile(os.Getenv("FAULTS"))
 	must(t, err)
-	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			rounds := pack(lanes(encrypted), only)
-			if len(rounds) == 0 && !only.MatchString(string(olderImage)) {
-				t.Skip("FAULTS matches nothing here")
-			}
-			c := newCampaign(t, encrypted, len(rounds))
-			defer c.ExplainFailure()
-			for _, trials := range rounds {
-				c.try(trials)
-			}
-			if only.MatchString(string(olderImage)) {
-				c.tryOlderImage()
-			}
-			c.Admin.Must("capstan fsck")
-		})
+	pools := site.NamedPools(t)
+	named := pools != nil
+	if !named {
+		pools = site.Pools
 	}
+	for _, pool := range pools {
+		run := func(name string, test func(*testing.T)) {
+			t.Run(name+"-"+pool.Name, func(t *testing.T) {
+				t.Parallel()
+				test(t)
+			})
+		}
+		if named || pool == site.Replicas {
+			run("plain", func(t *testing.T) { tryPowerCuts(t, pool, false, lanes(false), only) })
+			run("encrypted", func(t *testing.T) { tryPowerCuts(t, pool, true, lanes(true), only) })
+		} else {
+			run("plain", func(t *testing.T) { tryPowerCuts(t, pool, false, shardLanes(), only) })
+		}
+		if only.MatchString(badDrain) {
+			run("drain", func(t *testing.T) { tryBadDrain(t, pool) })
+		}
+		if only.MatchString(fullMigration) {
+			run("migration", func(t *testing.T) { tryFullMigration(t, pool) })
+		}
+	}
+}
+
+func tryPowerCuts(t *testing.T, pool site.Pool, encrypted bool, lanes [][]trial, only *regexp.Regexp) {
+	rounds := pack(lanes, only)
+	if len(rounds) == 0 && !only.MatchString(olderImage) && !only.MatchString(lateOSDs) {
+		t.Skip("FAULTS matches nothing here")
+	}
+	c := newCampaign(t, pool, site.Options{Disks: true, Weak: true, OSDDisks: 2, RawOSD: !encrypted, Encrypted: encrypted,
+		OSDSize: "96MiB", Limit: time.Duration(len(rounds)) * time.Minute})
+	defer c.ExplainFailure()
+	for _, trials := range rounds {
+		c.try(trials)
+	}
+	if only.MatchString(olderImage) {
+		c.tryOlderImage()
+	}
+	if only.MatchString(lateOSDs) {
+		c.tryLateOSDs()
+	}
+	c.Admin.Must("capstan fsck")
+}
+
+func osdOf(i int) func(*site.Server) site.OSD {
+	return func(s *site.Server) site.OSD { return s.OSDs()[i] }
+}
+
+// shardLanes is the part of lanes that can cost shards without costing the whole store.
+func shardLanes() [][]trial {
+	structures := slices.DeleteFunc(slices.Clone(osdStructures), func(s structure) bool {
+		return s.name != "bulk-data" && s.name != "database-page"
+	})
+	return [][]trial{trialsOf("directory", osdOf(0), structures), trialsOf("raw", osdOf(1), structures)}
 }
 
 // lanes lists trials that can share a power cut, one from each lane.
 func lanes(encrypted bool) [][]trial {
-	osd := func(i int) func(*site.Server) site.OSD { return func(s *site.Server) site.OSD { return s.OSDs()[i] } }
 	host := func(s *site.Server) site.OSD { return site.OSD{Dir: s.StateDir()} }
 	mon := func(s *site.Server) site.OSD { return site.OSD{Dir: s.StateDir() + "/mon." + s.Name} }
-	first, second, config := trialsOf("directory", osd(0), osdStructures), trialsOf("raw", osd(1), osdStructures), "capstan.conf"
+	first, second, config := trialsOf("directory", osdOf(0), osdStructures), trialsOf("raw", osdOf(1), osdStructures), "capstan.conf"
 	second = slices.DeleteFunc(second, func(x trial) bool { return x.file == dataFile && (x.harm == cut || x.harm == missing) })
 	var all [][]trial
 	if encrypted { // both OSDs are in directories, so they share the trials
 		half := len(first) / 2
-		first, second, config = first[:half], trialsOf("directory", osd(1), osdStructures)[half:], "private/capstan.conf"
+		first, second, config = first[:half], trialsOf("directory", osdOf(1), osdStructures)[half:], "private/capstan.conf"
 		const keys = "sealed-keys.json"
-		all = append(all, trialsOf("server", host, smallFile(keys)), trialsOf("monitor", mon, smallFile(keys)), trialsOf("directory", osd(0), smallFile(keys)))
+		all = append(all, trialsOf("server", host, smallFile(keys)), trialsOf("monitor", mon, smallFile(keys)), trialsOf("directory", osdOf(0), smallFile(keys)))
 	}
 	// A refill gives a monitor the file member, and replaces the others of its store.
 	monitor := slices.Concat(monitorStructures, smallFile("store/member"))
 	return append(all, first, second, trialsOf("monitor", mon, monitor),
 		trialsOf("monitor", mon, smallFile("store/keymap")), trialsOf("monitor", mon, smallFile("joined.json")),
 		trialsOf("server", host, smallFile("server.json")), trialsOf("server", host, smallFile(config)),
-		trialsOf("directory", osd(0), smallFile("store/store.json")), trialsOf("directory", osd(0), smallFile("capstan.meta")))
+		trialsOf("directory", osdOf(0), smallFile("store/store.json")), trialsOf("directory", osdOf(0), smallFile("capstan.meta")))
 }
 
 // pack makes rounds of the trials whose names match.
@@ -81,18 +128,53 @@ func pack(lanes [][]trial, only *regexp.Regexp) (rounds [][]trial) {
 type campaign struct {
 	*site.Cluster
 	t      *testing.T
+	pool   site.Pool
 	rng    *rand.Rand
 	client *site.Client
 	rounds int
 }
 
-func newCampaign(t *testing.T, encrypted bool, rounds int) *campaign {
+// newCampaign adds twenty minutes to the limit in the options.
+func newCampaign(t *testing.T, pool site.Pool, o site.Options) *campaign {
 	seed := seeds.First(t)
-	t.Logf("to repeat: make fault-damage SEED=%d FAULTS='%s'", seed, os.Getenv("FAULTS"))
-	cl := site.New(t, site.Options{Disks: true, Weak: true, OSDDisks: 2, RawOSD: !encrypted, Encrypted: encrypted,
-		OSDSize: "96MiB", Limit: time.Duration(10+rounds) * time.Minute})
-	return &campaign{Cluster: cl, t: t, rng: rand.New(rand.NewPCG(seed, 0)), client: cl.AddClient("capstan", "")}
+	t.Logf("to repeat: make fault-damage SEED=%d POOL='%s' RUN='%s$$' FAULTS='%s'", seed, os.Getenv("POOL"),
+		regexp.QuoteMeta(filepath.Base(t.Name())), os.Getenv("FAULTS"))
+	o.Limit += 20 * time.Minute
+	cl := site.New(t, o)
+	cl.UsePool(pool)
+	return &campaign{Cluster: cl, t: t, pool: pool, rng: rand.New(rand.NewPCG(seed, 0)), client: cl.AddClient("capstan", "")}
 }
+
+// bulkFiles are large enough for shards.
+const bulkFiles = 16
+
+// writeBulk replaces those files, and waits until they are encoded. Half of their bytes are random, and the
+// others compress. Every fourth is so large that it is encoded as it is written.
+func (c *campaign) writeBulk() {
+	const piece = 16 << 10
+	must(c.t, os.MkdirAll(filepath.Join(c.client.Dir, "want"), 0o755))
+	for n := range bulkFiles {
+		data := make([]byte, 256<<10)
+		if n%4 == 0 {
+			data = make([]byte, 1<<20)
+		}
+		for i := range data {
+			data[i] = 'a'
+			if i/piece%2 == 0 {
+				data[i] = byte(c.rng.Uint32())
+			}
+		}
+		must(c.t, os.WriteFile(filepath.Join(c.client.Dir, "want", fmt.Sprint("bulk", n)), data, 0o644))
+	}
+	c.client.Must("cp want/bulk* mnt && sync mnt/bulk* mnt")
+	if c.pool.HasShards() {
+		time.Sleep(2 * time.Second) // until the reports include these writes
+		c.AwaitEncoded(bulkFiles)
+	}
+}
+
+// wantFiles compares all files. A read that waits for missing shards fails by the timeout.
+func (c *campaign) wantFiles() { c.client.Must("timeout -s KILL 120 diff -r want mnt") }
 
 // begin marks the disks of the next victim, and then writes. It overwrites some files and adds others.
 func (c *campaign) begin() *round {
@@ -114,6 +196,7 @@ func (c *campaign) begin() *round {
 	}
 	c.Admin.Must(fmt.Sprintf("capstan blocklist add client.1/%d", c.rounds)) // something for the monitors to forget
 	c.client.Must(fmt.Sprintf("cd want && cp -r large* round%d ../mnt && cd ../mnt && sync large* round%[1]d/* round%[1]d .", c.rounds))
+	c.writeBulk()
 	c.client.Unmount()
 	return r
 }
@@ -122,7 +205,7 @@ func (c *campaign) begin() *round {
 func (c *campaign) end(powerOn func()) []health.Warning {
 	powerOn()
 	c.client.Mount()
-	c.client.Must("diff -r want mnt")
+	c.wantFiles()
 	return c.Heal()
 }
 
@@ -169,22 +252,6 @@ func (c *campaign) try(trials []trial) {
 		if x.mustBeNamed() {
 			c.wantNamed(warnings, x.String(), x.place(r.victim), x.named)
 		}
-	}
-}
-
-// tryOlderImage demands a warning of the OSDs. The monitor is just behind.
-func (c *campaign) tryOlderImage() {
-	r := c.begin()
-	c.t.Logf("round %d on %s: %s", c.rounds, r.victim.Name, olderImage)
-	warnings := c.end(c.injector().PowerOffAndDamage(func() func() {
-		return func() {
-			for _, d := range r.victim.WeakDisks() {
-				d.Rewind(d.Written())
-			}
-		}
-	}, c.Servers...))
-	for _, osd := range r.victim.OSDs() {
-		c.wantNamed(warnings, string(olderImage), osd, `acknowledged`)
 	}
 }
 

@@ -17,10 +17,17 @@
 // The faults are kills, pauses, nftables partitions (also one-way), full disks, and power loss on
 // one or all servers. Power loss drops ext4's dirty pages, and drops and tears the sectors that the
 // disks have not flushed (package weakdisk). A blackout also garbles, zeroes or makes unreadable one
-// sector that a file of one server uses, and then does what health asks for. Odd seeds use two ranks. A further cluster runs `CODED_CYCLES`
-// (3) faults while it encodes whatever rests. Another runs `COMPRESSED_CYCLES` (3) while it
-// compresses files of text, random bytes and holes. The seed chooses between copies and the profile
-// 2+1.
+// sector that a file of one server uses, and then does what health asks for. Odd seeds use two ranks.
+//
+// `POOL` lists the kinds of data pool, here and in `make fault-damage`, or is `all`:
+//
+//   - `replicas`, `2+1` and `4+2`.
+//   - `other-class`: 2+1, with the shards on OSDs that have no replicas.
+//   - `compressed` and `compressed-2+1`.
+//
+// The pools with shards encode whatever rests, and get files of text, random bytes and holes. Without `POOL`,
+// the seeds use replicas, and a further cluster for each other kind runs `CODED_CYCLES` or
+// `COMPRESSED_CYCLES` faults, three by default.
 //
 // The seed also chooses one kind of mount for all hosts, unless `MOUNT` names the kind:
 //
@@ -33,6 +40,7 @@
 //	make faults                                  # each kind of fault once
 //	make faults CYCLES=200 JOBS=3                # shared among three clusters
 //	make faults MOUNT=pod CYCLES=100 RUN=seed
+//	make faults POOL='4+2 compressed' CYCLES=10 RUN=seed
 //	make faults SEED=7 FAULTS=power LOGS=/tmp/logs
 //	make faults FAULTS=away-alone LASTS=17 RUN=seed   # for 17 s, and without the further clusters
 //
@@ -69,7 +77,20 @@
 // then make the cluster healthy, and health must have named the disk and the cause. That is not demanded
 // of lost writes and of damage to what a daemon may no longer need.
 //
-//	make fault-damage RUN=plain FAULTS='raw/.*/unreadable|older-image'
+// Four further faults aim at shards as much as at replicas. After each, the campaign follows health's advice
+// to the letter (site.FollowAdvice), and compares the files. After the first three it does so without another
+// server, and a deep scrub must then find nothing, since health has said ok.
+//
+//   - `older-image`: all disks of the server return as they were before the last writes.
+//   - `late-osds`: the same, and one OSD of each other server starts only after the rest has run for a while.
+//   - `bad-drain`: two servers are drained onto spare disks, which spoil what they store for 25 s.
+//   - `full-migration`: `capstan migrate` gets more than its target can take. It must fail, and leave room for users.
+//
+// Without `POOL`, replicas get all of this. The other kinds get these four, and the damage to shards and to
+// pages of the database.
+//
+//	make fault-damage POOL=replicas RUN=plain FAULTS='raw/.*/unreadable|older-image'
+//	make fault-damage POOL=all RUN='plain|drain|migration' FAULTS='older-image|late-osds|bad-drain|full-migration'
 //
 // # Sick servers
 //
@@ -84,6 +105,7 @@
 //
 //   - `full-port`: a server catches up behind a port of 40 Mbit/s with a short queue, while a client streams.
 //     The servers use cubic or BBR.
+//   - `long-queue`: the same with a queue of one second.
 //   - `wrong-clock`: a server's clock is off by hours or days. Commands on other hosts must work, new files
 //     must get the true time, and a purge on that server must spare them. It needs amd64 (package wrongclock).
 //

@@ -73,7 +73,6 @@ func (c cycle) run(n int, f site.Fault) {
 // TestFaults injects each kind of site.Fault in turn, in an order and with victims that the seed decides.
 func TestFaults(t *testing.T) {
 	onRequest(t, "faults")
-	only := os.Getenv("FAULTS")
 	kinds := absence.Chosen(t, site.Sicknesses, slices.Concat(requeue.Faults, logged.Faults, site.Strains(t))...)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()
@@ -85,13 +84,19 @@ func TestFaults(t *testing.T) {
 	})
 	first, cycles := seeds.First(t), site.Number(t, "CYCLES", len(kinds))
 	jobs := min(site.Number(t, "JOBS", 1), cycles)
-	for job := range jobs {
-		seed, cycles := first+uint64(job), (cycles+job)/jobs
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
-			t.Logf("to repeat: make faults SEED=%d CYCLES=%d MOUNT=%s FAULTS='%s'", seed, cycles, site.ChosenMountKind(t, seed), only)
-			runCycles(t, seed, cycles, slices.Clone(kinds), replicated)
-		})
+	named := site.NamedPools(t)
+	pools := named
+	if named == nil {
+		pools = []site.Pool{site.Replicas}
+	}
+	for _, pool := range pools {
+		for job := range jobs {
+			seed, cycles := first+uint64(job), (cycles+job)/jobs
+			t.Run(fmt.Sprint("seed=", seed, "-", pool), func(t *testing.T) {
+				t.Parallel()
+				runCycles(t, seed, cycles, slices.Clone(kinds), pool)
+			})
+		}
 	}
 	t.Run("encrypted", func(t *testing.T) {
 		t.Parallel()
@@ -101,51 +106,37 @@ func TestFaults(t *testing.T) {
 		}
 		runEncrypted(t, first, others)
 	})
-	// It runs before the others. Its data pool encodes whatever rests.
-	t.Run("coded", func(t *testing.T) {
-		coded := site.Number(t, "CODED_CYCLES", 3)
-		t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d MOUNT=%s FAULTS='%s'", first, coded, site.ChosenMountKind(t, first), only)
-		runCycles(t, first, coded, slices.Clone(kinds), encoded)
-	})
-	t.Run("compressed", func(t *testing.T) {
-		cycles := site.Number(t, "COMPRESSED_CYCLES", 3)
-		t.Logf("to repeat: make faults SEED=%d COMPRESSED_CYCLES=%d MOUNT=%s FAULTS='%s'", first, cycles, site.ChosenMountKind(t, first), only)
-		runCycles(t, first, cycles, slices.Clone(kinds), []atRest{compressedCopies, compressedShards}[first/2%2])
-	})
+	if named != nil {
+		return
+	}
+	for _, pool := range site.Pools { // these run before the others
+		name, count := "coded-"+pool.Name, "CODED_CYCLES"
+		if pool.Compresses {
+			name, count = pool.Name, "COMPRESSED_CYCLES"
+		}
+		if pool.HasShards() {
+			t.Run(name, func(t *testing.T) { runCycles(t, first, site.Number(t, count, 3), slices.Clone(kinds), pool) })
+		}
+	}
 }
-
-// atRest is how the data pool stores what rests.
-type atRest struct {
-	encodes, compresses bool
-}
-
-var (
-	replicated       = atRest{}
-	encoded          = atRest{encodes: true}
-	compressedCopies = atRest{compresses: true}
-	compressedShards = atRest{encodes: true, compresses: true}
-)
 
 // expiryCycles is the shortest run that, with every fifth seed, spends five minutes on absence.Expiry.
 const expiryCycles = 30
 
-func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool atRest) {
+func runCycles(t *testing.T, seed uint64, cycles int, kinds []site.Fault, pool site.Pool) {
 	settings := "mds_balance_min_load = 1\n" + absence.Settings // two ranks then place directories and serve replicas
 	mounts := site.ChosenMountKind(t, seed)
+	t.Logf("to repeat: make faults RUN=seed SEED=%d CYCLES=%d POOL=%s MOUNT=%s FAULTS='%s'", seed, cycles, pool, mounts, os.Getenv("FAULTS"))
 	cl := newCluster(t, mounts.Flags(), site.Options{Disks: true, Weak: true, OSDDisks: 2, Ranks: 1 + int(seed%2), Settings: settings,
 		Limit: time.Duration(20+2*cycles) * time.Minute, Mounts: mounts})
 	defer cl.ExplainFailure()
-	if pool != replicated {
-		cl.Admin.Must("capstan config set ec_after 1ms")
+	cl.UsePool(pool)
+	if pool.HasShards() {
 		defer func() { t.Log(cl.Admin.Must("capstan df")) }()
 	}
-	if pool.encodes {
-		cl.Admin.Must("capstan pool set data ec 2+1")
-	}
 	c, verifyResting := cycle{startCheckers(cl, seed), rand.New(rand.NewPCG(seed, 0))}, func() {}
-	if pool.compresses {
-		cl.Admin.Must("capstan pool set data compress on")
-		verifyResting = c.addRestingFiles()
+	if pool.HasShards() {
+		verifyResting = c.addRestingFiles(pool)
 	}
 	for n := range cycles {
 		if n%len(kinds) == 0 {

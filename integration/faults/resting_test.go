@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/internal/mixed"
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 	restingBytes = 768 << 10
 )
 
-// restingFiles checks files of text, random bytes and holes, which the OSDs compress between the
+// restingFiles checks files of text, random bytes and holes, which the OSDs encode or compress between the
 // overwrites. A step holds the file's lock, so the other client compares it with the model.
 type restingFiles struct {
 	files [restingCount]restingFile
@@ -90,7 +91,7 @@ func (r *restingFiles) verify(c *client, i int) error {
 }
 
 // addRestingFiles returns the function that verifies all of them, after finish.
-func (k *checkers) addRestingFiles() (verifyAll func()) {
+func (k *checkers) addRestingFiles(pool site.Pool) (verifyAll func()) {
 	r, clients := new(restingFiles), k.cluster.clients
 	k.add("writer of resting files", clients[0], r.writer(clients[0]))
 	k.add("reader of resting files", clients[1], r.reader(clients[1]))
@@ -101,6 +102,10 @@ func (k *checkers) addRestingFiles() (verifyAll func()) {
 			verified += r.files[i].verified
 		}
 		k.t.Logf("verified %d reads of resting files", verified)
-		k.cluster.Admin.Must("capstan df | grep -E ' [1-9][0-9.]* [KM]iB compressed'")
+		state := "encoded"
+		if pool.Compresses {
+			state = "compressed"
+		}
+		k.cluster.Admin.Must("capstan df | grep -E ' [1-9][0-9.]* [KM]iB " + state + "'")
 	}
 }

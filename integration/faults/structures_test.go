@@ -26,7 +26,6 @@ const (
 	older      harm = "older"      // all blocks of the file
 	cut        harm = "cut"
 	missing    harm = "missing"
-	olderImage harm = "older-image" // all disks of the server
 )
 
 var (
@@ -54,6 +53,7 @@ const dataFile = "store/block" // or the raw device
 // osdStructures are tried one after the other. Missing files come last, since they cost the whole store.
 var osdStructures = []structure{
 	{"data", dataFile, ofSectors, (*round).markerIn, `corrupt or unreadable data`},
+	{"bulk-data", dataFile, ofSectors, (*round).randomDataIn, ``}, // a shard, or a block that is free again
 	{"data-head", dataFile, ofSectors, start, `(head of block|label of \S+) was damaged`},
 	{"log-head", "store/wal", ofSectors, start, `head of wal was damaged`},
 	{"log-record", "store/wal", ofSectors, (*round).markerIn, ``}, // a checkpoint may have passed it
@@ -171,6 +171,35 @@ func (r *round) markerIn(path string) int64 {
 	content, err := os.ReadFile(path)
 	must(r.t, err)
 	return int64(bytes.Index(content, []byte(r.marker)))
+}
+
+// randomDataIn picks a block of the bulk files or of their shards, or returns -1.
+func (r *round) randomDataIn(path string) int64 {
+	content, err := os.ReadFile(path)
+	must(r.t, err)
+	var found []int64
+	for off := 2 * weakdisk.PageBytes; off+weakdisk.PageBytes <= len(content); off += weakdisk.PageBytes {
+		if looksRandom(content[off:][:weakdisk.PageBytes]) {
+			found = append(found, int64(off))
+		}
+	}
+	if len(found) == 0 {
+		return -1
+	}
+	return found[r.rng.IntN(len(found))]
+}
+
+// looksRandom tells a block of random, compressed or encrypted bytes from text and metadata.
+func looksRandom(block []byte) bool {
+	var seen [256]bool
+	distinct := 0
+	for _, b := range block {
+		if !seen[b] {
+			seen[b] = true
+			distinct++
+		}
+	}
+	return distinct > 240
 }
 
 // leafIn returns the number of elements in the header of a live leaf, other than a database's root.

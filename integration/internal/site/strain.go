@@ -15,15 +15,18 @@ import (
 
 // Strains are the faults that break nothing. The cluster must not make them worse.
 func Strains(t *testing.T) []Fault {
-	kinds := []Fault{{"full-port", Injector.fullPort}}
+	kinds := []Fault{
+		{"full-port", func(c Injector) (string, func()) { return c.slowPort("32k") }},
+		{"long-queue", func(c Injector) (string, func()) { return c.slowPort("5m") }}, // one second
+	}
 	if harness.HasWrongClock(t) {
 		kinds = append(kinds, Fault{"wrong-clock", Injector.wrongClock})
 	}
 	return kinds
 }
 
-// fullPort lets a server catch up behind a slow port with a short queue, while a client streams.
-func (c Injector) fullPort() (string, func()) {
+// slowPort lets a server catch up behind a slow port with a queue of some size, while a client streams.
+func (c Injector) slowPort(queue string) (string, func()) {
 	const stream = "dd if=/dev/urandom of=mnt/full-port bs=1M count=24 conv=fsync status=none"
 	c.Cluster.AwaitHealthy()
 	s, client, algorithm := c.server(), c.Cluster.Clients[0], pick(c, congestionControls(c.Cluster.t)...)
@@ -36,13 +39,13 @@ func (c Injector) fullPort() (string, func()) {
 	s.Stop(syscall.SIGTERM)
 	client.Must(stream)
 	useAlgorithm("congctl "+algorithm, 1)
-	unlimit := s.LimitPort("rate 40mbit burst 16k limit 32k")
+	unlimit := s.LimitPort("rate 40mbit burst 16k limit " + queue)
 	s.Start()
 	before := c.Cluster.awaitBoots()
 	client.Must(stream)
 	c.AwaitProgress()
 	c.Cluster.AwaitHealthy()
-	c.Cluster.wantNoneMarkedDown(before, "behind a full port")
+	c.Cluster.wantNoneMarkedDown(before, "behind a slow port")
 	unlimit()
 	useAlgorithm("", 65535)
 	client.Must("rm mnt/full-port")
