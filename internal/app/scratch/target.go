@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -21,8 +22,11 @@ const (
 	maxBytesInFlight = 64 << 20
 	// A migration leaves this share of a pool free. At 5 %, the writes of programs would fail.
 	keptFreeShare = 0.1
-	// reportPeriod is how long the monitors take to learn of a write. OSDs report to them every second.
-	reportPeriod = 2 * time.Second
+	// judgePeriod is the time between two looks at the room.
+	judgePeriod = time.Second
+	// reportDelay is how long a write may take to show in the map: OSDs report every second, and the
+	// monitors record usage every five.
+	reportDelay = 8 * time.Second
 )
 
 // target is the pool that a migration fills.
@@ -33,11 +37,15 @@ type target struct {
 	// Data rests for minutes before it is encoded, so the usage of the disks alone would come too late.
 	askBacklog func(context.Context) (uint64, error)
 
-	mu       sync.Mutex
-	judgedAt time.Time
-	room     uint64 // as of then
-	// The migration's own bytes since then and in the period before, which the reports may lack.
-	recent, earlier uint64
+	mu         sync.Mutex
+	room       uint64   // as of the beginning of the last period
+	unreported []period // within reportDelay, oldest first
+}
+
+// period counts the migration's own bytes between two looks at the room.
+type period struct {
+	began time.Time
+	bytes uint64
 }
 
 func notDataPool(name string) error {
@@ -68,28 +76,30 @@ func (t *target) takeRoom(ctx context.Context, n uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for {
-		if time.Since(t.judgedAt) >= reportPeriod {
+		if last := len(t.unreported) - 1; last < 0 || time.Since(t.unreported[last].began) >= judgePeriod {
 			room, err := t.judge(ctx)
 			if err != nil {
 				return err
 			}
 			t.room = room
-			t.judgedAt = time.Now()
-			t.earlier = t.recent
-			t.recent = 0
+			t.unreported = slices.DeleteFunc(t.unreported, func(p period) bool { return time.Since(p.began) > reportDelay })
+			t.unreported = append(t.unreported, period{began: time.Now()})
 		}
-		unreported := t.earlier + t.recent
+		unreported := uint64(0)
+		for _, p := range t.unreported {
+			unreported += p.bytes
+		}
 		if unreported+n <= t.room {
-			t.recent += n
+			t.unreported[len(t.unreported)-1].bytes += n
 			return nil
 		}
-		if unreported == 0 {
+		if n > t.room {
 			return syscall.ENOSPC
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(time.Until(t.judgedAt.Add(reportPeriod))):
+		case <-time.After(judgePeriod):
 		}
 	}
 }

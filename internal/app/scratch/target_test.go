@@ -3,6 +3,7 @@ package scratch
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,9 +63,11 @@ func TestAMigrationCountsTheRoomThatItsShardsWillNeed(t *testing.T) {
 			m := poolWithShardDisks(t, c.class, c.usedMB)
 			pool := &target{id: 1, maps: func() (*clustermap.OSDMap, *clustermap.FSMap) { return m, nil }}
 			movedMB := uint64(0)
-			pool.askBacklog = func(context.Context) (uint64, error) { return (c.waitingMB + movedMB) * 1e6, nil }
+			var reportedMB atomic.Uint64
+			pool.askBacklog = func(context.Context) (uint64, error) { return (c.waitingMB + reportedMB.Load()) * 1e6, nil }
 			for movedMB < limitMB && pool.takeRoom(t.Context(), 10e6) == nil {
 				movedMB += 10
+				time.AfterFunc(6*time.Second, func() { reportedMB.Add(10) })
 			}
 			if movedMB != c.wantsMB {
 				t.Errorf("%s: it stops after %d MB, want %d", name, movedMB, c.wantsMB)
