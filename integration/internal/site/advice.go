@@ -31,7 +31,6 @@ type administrator struct {
 	scrubs   bool // a deep scrub is due before warnings are cleared
 	scrubbed bool
 	since    map[string]time.Time // by keyOf
-	newest   string               // the OSD whose copies were chosen
 	acted    []health.Warning
 }
 
@@ -93,13 +92,12 @@ func (a *administrator) repair(w health.Warning) bool {
 	case revive != nil:
 		return Shell(a.Admin, revive[1]) == nil
 	case w.Code == "PG_OUTDATED" && osds != nil && strings.Contains(w.Do, "replace the disk with the unwanted copy"):
-		a.newest = "osd." + osds[2]
 		a.ReplaceDisk("osd." + osds[1])
 		return true
 	case w.Code == "PG_OUTDATED" && osds != nil && strings.Contains(w.Do, "capstan pg revive"):
 		return Shell(a.Admin, "capstan pg revive "+strings.TrimPrefix(w.Subject, "pg ")+" osd."+osds[2]+" --yes") == nil
-	case w.Code == "PG_LOST" && a.newest != "":
-		return Shell(a.Admin, "capstan pg revive all "+a.newest+" --yes") == nil
+	case w.Code == "PG_LOST":
+		return a.reviveFromNewest(strings.TrimPrefix(w.Subject, "pg "))
 	case w.Code == "PG_CLOSED":
 		return Shell(a.Admin, "capstan damage repair") == nil
 	case w.Code == "DATA_LOST" && a.lasts(w): // the caller's comparison of the files shows what that has cost
@@ -108,6 +106,19 @@ func (a *administrator) repair(w health.Warning) bool {
 		a.t.Fatalf("data is lost although all servers run: %s\n%s", w.What, a.Admin.Must("capstan damage ls; true"))
 	}
 	return false
+}
+
+// reviveFromNewest takes the copy that `pg copies` lists first, once every OSD answers.
+func (a *administrator) reviveFromNewest(pg string) bool {
+	var found struct {
+		Copies []struct{ OSD int }
+		Silent []string
+	}
+	out, err := a.Admin.Run("capstan pg copies --json " + pg)
+	if err != nil || json.Unmarshal([]byte(out), &found) != nil || len(found.Copies) == 0 || len(found.Silent) > 0 {
+		return false
+	}
+	return Shell(a.Admin, fmt.Sprintf("capstan pg revive all osd.%d --yes", found.Copies[0].OSD)) == nil
 }
 
 // lasts reports whether health has given a warning for so long that waiting will not end it.
