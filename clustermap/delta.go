@@ -53,6 +53,9 @@ func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	if changes.Losses || m.UsesCompression() {
 		level = wire.Level4
 	}
+	if slices.ContainsFunc(changes.PGs, func(pg wire.PGID) bool { return m.PGs[pg].Former != nil }) || len(m.Refusers()) > 0 {
+		level = wire.Level7
+	}
 	return m.EncodeChanges(changes, level)
 }
 
@@ -69,8 +72,8 @@ func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
 		d.setCrush(m.Crush, c, level)
 	}
 	d.Pools, d.PoolsGone = pick(m.Pools, c.Pools, func(_ uint32, p Pool) Pool { return poolFor(p, level) })
-	d.OSDs, d.OSDsGone = pick(m.OSDs, c.OSDs, func(_ wire.OSDID, o OSD) OSD { return o })
-	d.PGs, d.PGsGone = pick(m.PGs, c.PGs, func(pg wire.PGID, c PGConfig) pgRecord { return pgRecord{PG: pg, Config: c} })
+	d.OSDs, d.OSDsGone = pick(m.OSDs, c.OSDs, func(_ wire.OSDID, o OSD) OSD { return osdFor(o, level) })
+	d.PGs, d.PGsGone = pick(m.PGs, c.PGs, func(pg wire.PGID, c PGConfig) pgRecord { return pgRecord{PG: pg, Config: configFor(c, level)} })
 	d.Block, d.Unblock = pick(m.Blocklist, c.Blocked, func(i wire.Instance, e BlockEntry) blockRecord { return blockRecord{Instance: i, Entry: e} })
 	return encode(&d)
 }

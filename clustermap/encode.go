@@ -249,6 +249,9 @@ func (c *PGConfig) Check() error {
 	if c.Interval == 0 || len(c.InSync) == 0 || len(c.InSync) > maxMembers || len(c.Learners) > maxMembers {
 		return fmt.Errorf("interval %d with %d members and %d learners makes no sense", c.Interval, len(c.InSync), len(c.Learners))
 	}
+	if len(c.Former) > MaxFormer {
+		return fmt.Errorf("interval %d: %d former members are too many", c.Interval, len(c.Former))
+	}
 	all := append(append(make([]Member, 0, 8), c.InSync...), c.Learners...)
 	for i, mb := range all {
 		if mb.ID < 0 || slices.Contains(all[:i], mb) {

@@ -9,6 +9,10 @@ func (m *OSDMap) MissedFence(epoch wire.Epoch) bool { return epoch < m.FenceFloo
 // EncodeFor is Encode without what a peer of the given level could not decode.
 func (m *OSDMap) EncodeFor(level wire.Level) []byte {
 	known := *m
+	if level < wire.Level7 {
+		known.PGs = withoutFormer(m.PGs)
+		known.OSDs = m.withoutRefusals()
+	}
 	if level < wire.Level4 {
 		known.Losses = nil
 		known.Pools = make(map[uint32]Pool, len(m.Pools))

@@ -65,6 +65,8 @@ type OSD struct {
 	Total     uint64     // bytes, as it last reported
 	Used      uint64
 	Reweight  uint32 // share of its PGs that it takes, crush.One being all; counts while In
+
+	RefusesMap bool `wire:"optional,7" json:",omitempty"` // see Refusers
 }
 
 // Member is an OSD with the store it had when it became in sync (rule R1).
@@ -77,6 +79,9 @@ type PGConfig struct {
 	InSync   []Member   // S
 	Primary  wire.OSDID // NoOSD: none can serve
 	Learners []Member
+
+	// Former lists the members that have left, the latest last. It is nil in a healthy PG.
+	Former []Former `wire:"optional,7" json:",omitempty"`
 }
 
 // BlockEntry says since when and why an instance is fenced (rules M6, I6).

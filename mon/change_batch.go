@@ -82,12 +82,15 @@ type Finalize struct {
 	// Level4 makes this a change of that level. Later ones then need no answer from each monitor,
 	// which matters when a PG is given up because servers are gone.
 	Level4 bool `wire:"optional,4"`
+	// Level7 also has the monitors record the former members of PGs.
+	Level7 bool `wire:"optional,7"`
 }
 
 func (*Finalize) String() string { return "finalize the upgrade of the monitors" }
 
-func (*Finalize) apply(e *edit) error {
-	e.editPolicy()
+func (c *Finalize) apply(e *edit) error {
+	policy := e.editPolicy()
+	policy.KeepsFormer = policy.KeepsFormer || c.Level7
 	return nil
 }
 

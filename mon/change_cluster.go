@@ -30,6 +30,7 @@ type Bootstrap struct {
 	Adaptive  bool `wire:"optional,3"` // see Policy
 	Level4    bool `wire:"optional,4"` // see Finalize
 	AutoRanks bool `wire:"optional,5"` // see Policy
+	Level7    bool `wire:"optional,7"` // see Finalize
 }
 
 func (c *Bootstrap) String() string { return fmt.Sprintf("bootstrap cluster %v", c.Cluster) }
@@ -50,6 +51,7 @@ func (c *Bootstrap) apply(e *edit) error {
 	if c.Adaptive {
 		e.policy = adaptivePolicy()
 		e.policy.AutoRanks = c.AutoRanks
+		e.policy.KeepsFormer = c.Level7
 	}
 	fs := e.fsMap()
 	fs.MetaPool, fs.DataPool, fs.NextInoRange, fs.MaxRanks = MetaPool, DataPool, 1, 1

@@ -20,7 +20,11 @@ func (e *edit) configure(pg wire.PGID, inSync, learners []clustermap.Member) {
 // that of the PG that it comes from.
 func (e *edit) succeed(pg wire.PGID, old clustermap.PGConfig, inSync, learners []clustermap.Member) {
 	m := e.osdMap()
-	m.SetPG(pg, nextConfig(m, pg, old, inSync, learners))
+	next := nextConfig(m, pg, old, inSync, learners)
+	if e.old.keepsFormer() {
+		next.Former = nextFormer(m, pg, old, inSync)
+	}
+	m.SetPG(pg, next)
 }
 
 func nextConfig(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inSync, learners []clustermap.Member) clustermap.PGConfig {
@@ -102,6 +106,9 @@ func (c *PGCAS) apply(e *edit) error {
 	from := clustermap.Member{ID: c.From, UUID: m.OSDs[c.From].UUID}
 	primary, has := cfg.PrimaryMember()
 	byPrimary := has && primary == from
+	if c.concernsFormer() {
+		return c.applyToFormer(e, cfg, byPrimary)
+	}
 	inSync, learners := slices.Clone(cfg.InSync), slices.Clone(cfg.Learners)
 	for _, mb := range c.DropLearners {
 		if !byPrimary && mb != from {

@@ -16,7 +16,8 @@ type PGRevive struct {
 	Interval uint64 // as the operator saw it
 	Heir     clustermap.Member
 	Checked  wire.Epoch `wire:"optional,4"` // see closePG
-	// Salvaged: the last member runs, but its store has lost a part of the PG. It may be the heir.
+	// Salvaged: members run, and one of them may be the heir. The store of the last has lost a part of the
+	// PG, or the PG is outdated.
 	Salvaged bool `wire:"optional,6"`
 }
 

@@ -150,7 +150,7 @@ var verbs = []verb{
 		return l.placeable(c, a[0])
 	}},
 	{"mon add", "NAME [ADDR RAFT_ADDR]", 1, 3, (*Leader).monAdd},
-	{"mon finalize", "", 0, 0, func(*Leader, []string) (Change, error) { return &Finalize{Level4: true}, nil }},
+	{"mon finalize", "", 0, 0, func(*Leader, []string) (Change, error) { return &Finalize{Level4: true, Level7: true}, nil }},
 	{"server register", "JSON", 1, 1, (*Leader).serverRegister},
 	{"config set", "SETTING VALUE", 2, 2, (*Leader).editSetting},
 	{"config unset", "SETTING", 1, 1, (*Leader).editSetting},
@@ -187,7 +187,8 @@ var verbs = []verb{
 		for _, pg := range m.PGIDs() {
 			if pg.String() == a[0] {
 				heir := clustermap.Member{ID: o.ID, UUID: o.UUID}
-				return &PGRevive{PG: pg, Interval: m.PGs[pg].Interval, Heir: heir, Checked: m.Epoch, Salvaged: l.onlySalvaged(pg)},
+				membersRun := l.onlySalvaged(pg) || l.outdated(pg)
+				return &PGRevive{PG: pg, Interval: m.PGs[pg].Interval, Heir: heir, Checked: m.Epoch, Salvaged: membersRun},
 					cmp.Or(err, l.checkVersionsForLoss())
 			}
 		}
@@ -397,7 +398,7 @@ type Status struct {
 func (l *Leader) showStatus() any {
 	m := l.state.OSD
 	s := Status{Cluster: m.Cluster.String(), Health: "ok", OSDEpoch: uint64(m.Epoch), FSEpoch: uint64(l.state.FS.Epoch), OSDs: len(m.OSDs), PGs: len(m.PGs), Full: m.Full, NearFull: m.NearFull, Problems: []string{}}
-	s.Unfinalized = !l.state.finalized()
+	s.Unfinalized = !l.state.keepsFormer()
 	for _, id := range m.OSDIDs() {
 		if m.OSDs[id].Up {
 			s.OSDsUp++
@@ -571,6 +572,8 @@ func (l *Leader) showPGs() any {
 		MarkedLost uint64           `json:"marked_lost,omitempty"`
 		NewerOn    []wire.OSDID     `json:"newer_on,omitempty"`
 		Salvaged   bool             `json:"salvaged,omitempty"` // see onlySalvaged
+		Uncompared bool             `json:"uncompared,omitempty"`
+		Distrusted bool             `json:"distrusted,omitempty"`
 	}
 	ids := func(ms []clustermap.Member) []int32 {
 		out := []int32{}
@@ -593,6 +596,8 @@ func (l *Leader) showPGs() any {
 			if s.Interval == cfg.Interval {
 				r.State = s.State
 				r.NewerOn = s.NewerOn
+				r.Uncompared = s.Uncompared
+				r.Distrusted = s.Distrusted
 				r.Salvaged = l.onlySalvaged(pg)
 				if r.Waits == "" {
 					r.Waits = s.Waits

@@ -165,6 +165,7 @@ func (l *Leader) patience(c Change) (wait int64, promotes bool) {
 			return moving, false
 		case len(c.DropMembers) > 0 && strings.HasPrefix(c.Reason, "surplus"):
 			return moving, false
+		case c.concernsFormer():
 		case len(c.DropMembers)+len(c.DropLearners) > 0 || len(cfg.InSync) < max(pool.MinSize, 2):
 		case len(c.AddMembers) == 0:
 			return usual, false

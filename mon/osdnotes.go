@@ -49,6 +49,11 @@ func (c *NoteOSD) String() string {
 }
 
 func (c *NoteOSD) apply(e *edit) error {
+	if c.provesLoss(e.old) {
+		o := e.old.OSD.OSDs[c.ID]
+		o.RefusesMap = true
+		e.osdMap().OSDs[c.ID] = o
+	}
 	if note := c.applyTo(e.old); note != e.old.noteOf(c.ID) {
 		notes := slices.DeleteFunc(slices.Clone(e.old.Notes.all()), func(n OSDNote) bool {
 			_, exists := e.old.OSD.OSDs[n.ID]
@@ -58,6 +63,13 @@ func (c *NoteOSD) apply(e *edit) error {
 		e.notes = &NoteTable{Notes: slices.Insert(notes, i, note)}
 	}
 	return nil
+}
+
+// provesLoss reports whether the note is the first of its OSD to show that the monitors have lost a part of
+// their history (R14). The OSD may only have met a deposed leader, so the claim is checked.
+func (c *NoteOSD) provesLoss(s State) bool {
+	o, exists := s.OSD.OSDs[c.ID]
+	return exists && !o.RefusesMap && c.Refuses != nil && s.OSD.Lacks(*c.Refuses)
 }
 
 // applyTo returns the OSD's note after c. Reports about an earlier instance leave it as it is.
@@ -92,10 +104,13 @@ func (l *Leader) noteOSD(ev Message, m wire.OSDNote) {
 	for _, text := range []*string{&m.Host, &m.Device, &m.Reason} {
 		*text = strings.ToValidUTF8((*text)[:min(len(*text), maxNoteBytes)], "?")
 	}
+	if !l.state.keepsFormer() {
+		m.Refuses = nil // older monitors could not read it
+	}
 	switch c := (&NoteOSD{OSDNote: m}); {
 	case !l.state.finalized(): // the change would keep monitors from going back to an older release
 		l.send(ev.From, ev.Tid, monReply(l.state, refuse(EOPNOTSUPP, "notes of OSDs are kept after `capstan mon finalize`")))
-	case c.applyTo(l.state) == l.state.noteOf(m.ID): // a start may fail in the same way for days
+	case c.applyTo(l.state) == l.state.noteOf(m.ID) && !c.provesLoss(l.state): // a start may fail in the same way for days
 		l.send(ev.From, ev.Tid, monReply(l.state, nil))
 	default:
 		l.propose(c, request{to: ev.From, tid: ev.Tid, reply: monReply})

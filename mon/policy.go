@@ -18,6 +18,8 @@ type Policy struct {
 
 	AutoRanks bool `wire:"optional,5"` // the number of ranks follows the load
 	AutoMDS   bool `wire:"optional,5"` // the monitors have set MDSPerServer, and may change it
+
+	KeepsFormer bool `wire:"optional,7"` // see State.keepsFormer
 }
 
 func adaptivePolicy() *Policy {

@@ -1,6 +1,8 @@
 package osd
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
@@ -55,7 +57,9 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	}
 	switch s.Role {
 	case acting.Primary:
-		p.learner.End()
+		if !p.awaitsMarkAsIncomplete() {
+			p.learner.End()
+		}
 		for _, e := range p.log.Uncommitted() {
 			p.queueOf(e.Object).uncommitted++
 		}
@@ -77,22 +81,38 @@ func (p *pg) incompleteMember() bool {
 	return !p.learner.Whole() && (p.primary() || p.set.Role == acting.Member)
 }
 
+// awaitsMarkAsIncomplete reports whether such a member has become the last one. Its log says nothing about
+// its objects, so the PG goes on only after a mark by which every former member is newer (R13).
+func (p *pg) awaitsMarkAsIncomplete() bool {
+	counts := func(f clustermap.Former) bool { return !f.Covers(wire.Version{}) }
+	return !p.learner.Whole() && !p.learner.Salvaged() && len(p.set.InSync) == 1 && slices.ContainsFunc(p.set.Former, counts)
+}
+
 // tryActivate begins to serve once all members are reconciled and the lease that this OSD granted
 // to an earlier primary has ended (§6.5, R7).
 func (p *pg) tryActivate() {
-	if p.set.Active || p.incompleteMember() || !p.peering.Done() || p.standing.Outdated() || p.o.rules.awaitsGrant(p) {
+	if p.set.Active || p.incompleteMember() || !p.peering.Done() || !p.standing.EnsureMark() || p.o.rules.awaitsGrant(p) {
 		return
 	}
 	p.set.Active = true
-	p.standing.Agreed()
+	p.standing.Activated()
 	p.leases.Use()
 	p.advance(wire.NoOSD)
+	p.resumeWaiting()
+	p.touch()
+}
+
+// resumeWaiting runs the operations that have waited for an active interval, unless the PG is outdated.
+// That can end within the interval, when the operator removes an OSD.
+func (p *pg) resumeWaiting() {
+	if len(p.waitActive) == 0 || p.standing.Outdated() {
+		return
+	}
 	wait := p.waitActive
 	p.waitActive = nil
 	for _, q := range wait {
 		p.enqueue(q)
 	}
-	p.touch()
 }
 
 // tick drives the PG's timeouts and background work.
@@ -103,6 +123,8 @@ func (p *pg) tick() {
 		}
 		if len(p.set.InSync) > 1 {
 			p.set.ProposeLeave("osd.%d has forgotten a part of its copy", p.o.cfg.ID)
+		} else if p.primary() && p.awaitsMarkAsIncomplete() {
+			p.set.ProposeAlone(wire.Version{})
 		}
 		return
 	}
@@ -127,7 +149,21 @@ func (p *pg) tick() {
 	}
 }
 
+// announceCommitted serves all PGs in one tick, so that their transactions share a commit.
+func (o *OSD) announceCommitted() {
+	if o.cfg.AnnounceNs == 0 || o.env.Now < o.announceAt {
+		return
+	}
+	o.announceAt = o.env.Now + o.cfg.AnnounceNs
+	for _, p := range o.order {
+		if p.set.Active {
+			p.sender.AnnounceCommitted()
+		}
+	}
+}
+
 func (p *pg) activeTick() {
+	p.resumeWaiting()
 	if p.leases.AnyLent() {
 		p.advance(wire.NoOSD)
 	}

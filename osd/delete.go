@@ -24,7 +24,7 @@ func (p *pg) mayDelete() bool {
 	if p.removed {
 		return true
 	}
-	if !p.isSurplus() {
+	if !p.isSurplus() || p.standing.Awaited() {
 		return false
 	}
 	a := p.release.Answer()
@@ -42,11 +42,15 @@ func (p *pg) isSurplus() bool {
 
 // deleteTick starts or resumes the deletion. The store first records that the copy is not whole.
 func (p *pg) deleteTick() {
+	if p.standing.Awaited() {
+		p.release.Ask(p.learner.Whole())
+		return
+	}
 	if p.deleter.Done() {
 		return
 	}
 	if p.isSurplus() && p.objects.Count() > 0 {
-		p.release.Ask()
+		p.release.Ask(p.learner.Whole())
 	}
 	if !p.mayDelete() {
 		return

@@ -2,6 +2,7 @@ package osd
 
 import (
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/reconcile"
 	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -64,7 +65,8 @@ func (p *pg) fromReplica(from wire.OSDID, ev *Event) {
 
 // onLearnReq starts a learner, unless that could overwrite the best copy of something.
 func (p *pg) onLearnReq(from wire.OSDID, inst wire.Instance, m *wire.LearnReq) {
-	if !p.standing.MayReplace(from, m.Committed) || p.repairs.AskLearner(from) || !p.source.OnLearnReq(inst, m) {
+	shown := reconcile.Copy{On: from, Committed: m.Committed, Whole: m.Sound}
+	if !p.standing.MayFill(shown) || p.repairs.AskLearner(from) || !p.source.OnLearnReq(inst, m) {
 		return
 	}
 	how, missing := p.source.Progress(p.set.Peer(from))

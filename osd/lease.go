@@ -125,7 +125,7 @@ func (o *OSD) onReadLeaseReq(from wire.OSDID, inst wire.Instance, m *wire.ReadLe
 	r := &wire.ReadLease{Epoch: o.env.Map.Epoch, Sent: m.Sent}
 	for _, pi := range m.PGs {
 		p := o.current(pi.PG, pi.Interval)
-		if p == nil || !p.set.Active {
+		if p == nil || !p.set.Active || p.standing.Outdated() {
 			continue
 		}
 		q := p.set.Peer(from)

@@ -119,6 +119,12 @@ func (o *OSD) waitedMs(arrivedAt, resumedAt int64) int64 {
 
 // peeringOn names whom an inactive PG waits for.
 func (p *pg) peeringOn() (out []WaitOn) {
+	if p.standing.Outdated() {
+		return []WaitOn{{"op", wire.NoOSD, p.standing.Explain()}}
+	}
+	if p.standing.LacksMark() && len(p.set.InSync) == 1 {
+		return []WaitOn{{"monitors", wire.NoOSD, fmt.Sprintf("the monitors to mark pg %v as unconfirmed", p.id)}}
+	}
 	for _, q := range p.set.Peers {
 		if !q.Learner && !q.Confirmed {
 			out = append(out, WaitOn{"osd", q.ID, fmt.Sprintf("osd.%d (%s) to reconcile its log with osd.%d", q.ID, p.o.upText(q.ID), p.o.cfg.ID)})

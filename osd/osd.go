@@ -121,6 +121,10 @@ type Config struct {
 	SlowNs        int64 // operations that take longer are told of; 0: none
 	Faults        Fault
 
+	// AnnounceNs is how long a PG must rest before its members store that its last entries are
+	// committed. 0: only the next write stores that.
+	AnnounceNs int64
+
 	// CodeAfterNs is how long an object of an erasure-coded pool must go unwritten before it is
 	// encoded, 10 minutes. Objects of less than CodeFromBytes stay replicated, 128 KiB.
 	CodeAfterNs, CodeFromBytes int64
@@ -256,6 +260,9 @@ type Proposal struct {
 	Learners []clustermap.Member
 	Reason   string
 	Silent   bool // see wire.PGCAS
+
+	Alone    *wire.Version       // likewise
+	Compared []clustermap.Member // likewise
 }
 
 // Effects is what the shell must do; valid until the next Step.
@@ -298,6 +305,7 @@ type OSD struct {
 	later      []Event
 	heard      map[wire.OSDID]int64
 	nextPing   int64
+	announceAt int64
 	ticked     int64
 	wantLeases bool
 	wantReads  []*pg // members that want a read lease
@@ -468,6 +476,7 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 	}
 	o.noteRestarts(m)
 	o.env.Map = m
+	o.env.MapRefused = len(m.Refusers()) > 0
 	me, ok := m.OSDs[o.cfg.ID]
 	o.lives = ok && me.Instance == o.cfg.Instance && me.UUID == o.store.UUID()
 	if !o.lives {
@@ -506,7 +515,8 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 }
 
 func (o *OSD) concerns(c clustermap.PGConfig) bool {
-	return slices.ContainsFunc(c.InSync, o.env.IsSelf) || slices.ContainsFunc(c.Learners, o.env.IsSelf)
+	return slices.ContainsFunc(c.InSync, o.env.IsSelf) || slices.ContainsFunc(c.Learners, o.env.IsSelf) ||
+		o.env.Map.Awaits(c, o.env.ID)
 }
 
 // peerMsg dispatches a message of another OSD. Its life must be the one the map knows: an ack
@@ -648,6 +658,7 @@ func (o *OSD) tick() {
 	for _, p := range o.order {
 		p.tick()
 	}
+	o.announceCommitted()
 	o.coders.Serve()
 	o.holder.Tick()
 	o.forgetRemoved()

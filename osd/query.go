@@ -51,6 +51,10 @@ type PGState struct {
 	NewerOn []wire.OSDID `json:"newer_on,omitempty"`
 	// Salvaged says that this OSD's store has lost a part of its copy.
 	Salvaged bool `json:"salvaged,omitempty"`
+	// Uncompared says that this primary's log has met no other since the OSD started.
+	Uncompared bool `json:"uncompared,omitempty"`
+	// Distrusted says that operations wait for a former member, because this disk has forgotten writes.
+	Distrusted bool `json:"distrusted,omitempty"`
 }
 
 // Filling is a learner as its primary sees it.
@@ -96,6 +100,8 @@ func (p *pg) state() PGState {
 		s.ScrubOverdue = p.scrubs.Overdue(o.cfg.ScrubNs)
 		s.Filling, s.Coding = p.filling(), p.coder.Stat()
 		s.NewerOn = p.standing.NewerOn()
+		s.Uncompared = p.standing.Uncompared()
+		s.Distrusted = p.standing.Distrusted()
 		s.MarkedLost = p.lostCount.Count()
 		for _, f := range s.Filling {
 			s.Missing += int(f.Missing)
@@ -140,6 +146,9 @@ func (p *pg) state() PGState {
 				wait("osd.%d (%s) to reconcile to %v", q.ID, up, p.log.Last())
 			}
 		}
+		if p.standing.LacksMark() && len(p.set.InSync) == 1 {
+			wait("monitors to mark the PG as unconfirmed")
+		}
 		if s.LeaseGiven > 0 {
 			wait("the lease given to %v to run out in %d ms", p.leases.Holder(), s.LeaseGiven)
 		}
@@ -148,7 +157,7 @@ func (p *pg) state() PGState {
 		wait("the operator: osd.%d is the last member, and has lost a part of its copy", o.cfg.ID)
 	}
 	if p.standing.Outdated() {
-		wait("the operator: osd.%d has acknowledged writes that osd.%d lacks", s.NewerOn[0], o.cfg.ID)
+		wait("%s", p.standing.Explain())
 	}
 	if n := p.set.Pool().MinSize; len(p.set.InSync) < n {
 		wait("min_size: %d of %d members in sync, %d writes wait", len(p.set.InSync), n, len(p.waitMin))

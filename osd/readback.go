@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/reconcile"
 	"github.com/capstan-fs/capstan/osd/internal/repair"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,8 +26,13 @@ func (o *OSD) onPing(from wire.OSDID, m *wire.OSDPing) {
 }
 
 func (p *pg) answerStray(from wire.OSDID, q *wire.StrayQuery) {
+	shown := reconcile.Copy{On: from, Committed: q.Committed, Whole: !q.Partial}
+	if p.o.env.Map.Awaits(p.set.PGConfig, from) { // it keeps its copy without an answer
+		p.standing.Compare(shown)
+		return
+	}
 	a := &wire.StrayAnswer{PG: p.id, Interval: q.Interval, ReadBack: p.scrubs.WantReadBack(), Keep: p.repairs.Needed()}
-	if !p.standing.MayReplace(from, q.Committed) || len(a.Keep) > repair.MaxListed {
+	if !p.standing.MayReplace(shown) || len(a.Keep) > repair.MaxListed {
 		a.Keep = nil
 		a.KeepAll = true
 	}
@@ -72,7 +78,7 @@ func (o *OSD) ReadBack() (unread, damaged int) {
 			continue
 		}
 		if o.lives && p.set.Role == acting.None {
-			p.release.Ask()
+			p.release.Ask(p.learner.Whole())
 		}
 		has := func(name string) bool {
 			_, ok := p.objects.Stat(name)

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -22,21 +21,7 @@ func (w *trio) startFrom(i int, image *MemStore) {
 
 // configure begins an interval in which all OSDs are up, and the first member leads.
 func (w *trio) configure(interval uint64, members []wire.OSDID, learners ...wire.OSDID) {
-	m := testMap(wire.Epoch(interval), interval, members[0], 0, 1, 2)
-	all := m.PGs[testPG].InSync
-	cfg := clustermap.PGConfig{Interval: interval, Primary: members[0]}
-	for _, id := range members {
-		cfg.InSync = append(cfg.InSync, all[id])
-	}
-	for _, id := range learners {
-		cfg.Learners = append(cfg.Learners, all[id])
-	}
-	m.PGs[testPG] = cfg
-	w.asked = nil
-	for _, o := range w.osds {
-		o.Step(&Event{Kind: EvMap, Now: w.now, Map: m})
-	}
-	w.run(40)
+	w.show(formerMap(interval, nil, members, learners...))
 }
 
 // afterPowerCut returns a trio that has written "old" and then, so many times, "new". All have

@@ -183,6 +183,10 @@ type PGStat struct {
 	NewerOn []OSDID `wire:"optional,6"`
 	// Salvaged says that the primary's store has lost a part of its copy.
 	Salvaged bool `wire:"optional,6"`
+	// Uncompared says that the primary's log has met no other since its OSD started.
+	Uncompared bool `wire:"optional,7"`
+	// Distrusted says that operations wait for a former member, because the primary's disk has forgotten writes.
+	Distrusted bool `wire:"optional,7"`
 }
 
 // OSDFailure says that a peer does not answer: one-way, repeated while it is so. Alive takes
@@ -221,6 +225,11 @@ type PGCAS struct {
 
 	// Silent says that DropMembers are to go only because they do not answer. It is not stored.
 	Silent bool `wire:"optional,5"`
+
+	// Alone marks the PG as unconfirmed: its last member has restarted, and its log ends here (R13).
+	Alone *Version `wire:"optional,7"`
+	// Compared lists former members that have no newer copy. Neither field goes with a change of members.
+	Compared []Member `wire:"optional,7"`
 }
 
 // PGCASReply answers it. Errno 0: done, in Epoch. ESTALE: Interval is not the present one

@@ -666,6 +666,8 @@ type StrayQuery struct {
 	PG        PGID
 	Interval  uint64
 	Committed Version // of that copy's log
+	// Partial says that the copy is not whole.
+	Partial bool `wire:"optional,7"`
 }
 
 // StrayAnswer answers StrayQuery.

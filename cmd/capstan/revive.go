@@ -38,7 +38,8 @@ func reviveCmds() []*cobra.Command {
 	copies.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	revive := &cobra.Command{Use: "revive PG|all OSD", Short: "Revive a lost PG from an older copy", Args: cobra.ExactArgs(2),
 		Long: `Revives a PG whose members all lost their stores, from the copy on OSD. Later writes are
-lost. With all, revives every lost PG for which OSD has the newest complete copy.`,
+lost. It also chooses among the copies of a PG that health reports as PG_OUTDATED. With all,
+revives every such PG for which OSD has the newest complete copy.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseInt(strings.TrimPrefix(args[1], "osd."), 10, 32)
 			if err != nil || id < 0 {

@@ -326,7 +326,7 @@ func (d *Daemon) takeOffice() error {
 	fresh := false
 	s := d.fsm.now()
 	if s.OSD.Epoch == 0 {
-		b := &mon.Bootstrap{Cluster: d.cfg.Cluster, Size: d.cfg.Size, MinSize: d.cfg.MinSize, MetaPGs: d.cfg.MetaPGs, DataPGs: d.cfg.DataPGs, Mons: d.cfg.Mons, Adaptive: true, Level4: true, AutoRanks: true}
+		b := &mon.Bootstrap{Cluster: d.cfg.Cluster, Size: d.cfg.Size, MinSize: d.cfg.MinSize, MetaPGs: d.cfg.MetaPGs, DataPGs: d.cfg.DataPGs, Mons: d.cfg.Mons, Adaptive: true, Level4: true, AutoRanks: true, Level7: true}
 		if err := d.commit(b); err != nil {
 			return err
 		}

@@ -168,6 +168,8 @@ func (d *Daemon) sendStats() {
 		}
 		st.NewerOn = s.NewerOn
 		st.Salvaged = s.Salvaged
+		st.Uncompared = s.Uncompared
+		st.Distrusted = s.Distrusted
 		if !s.Active {
 			st.State = "reconciling"
 		} else if len(s.Waits) > 0 {

@@ -155,6 +155,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
 	core.StartFetches = d.startFetches
 	core.Computing = lean.WantSpare
+	core.AnnounceNs = int64(2 * time.Second)
 	if d.core, err = osd.Open(core, d.store, now()); err != nil {
 		err = fmt.Errorf("%w; if a newer version has used this store, run that one, and otherwise replace the disk", err)
 		return nil, errors.Join(err, l.Close())

@@ -60,19 +60,33 @@ func DecodeCopy(payload []byte) (c Copy, err error) {
 	return c, err
 }
 
-// CheckSuccessor fails if m cannot be a later state of the cluster than c. Acting on such a map
-// could make a stale replica the primary, which would then overwrite acknowledged data.
+// BehindText is part of the text of every BehindError.
+const BehindText = "lacks changes that this OSD has seen"
+
+// BehindError says that the monitors' map cannot be a later state of the cluster than an OSD's copy.
+type BehindError struct {
+	Lacks       wire.SeenInMap
+	have, saved wire.Epoch
+}
+
+func (e *BehindError) Error() string {
+	return fmt.Sprintf("the monitors' map (epoch %d) %s (epoch %d): "+
+		"they run on an old or empty store; stop them and use `capstan mon restore`", e.have, BehindText, e.saved)
+}
+
+// CheckSuccessor returns a *BehindError if m cannot be a later state of the cluster than c. Acting on such
+// a map could make a stale replica the primary, which would then overwrite acknowledged data.
 func (c Copy) CheckSuccessor(m *clustermap.OSDMap) error {
 	if c.OSD == nil {
 		return nil
 	}
-	behind := m.Epoch < c.OSD.Epoch
 	for _, id := range m.ChangesSince(c.OSD).PGs {
-		behind = behind || m.PGs[id].Interval < c.OSD.PGs[id].Interval && !m.PoolGone(id.Pool)
+		if seen := (wire.SeenInMap{Epoch: c.OSD.Epoch, PG: id, Interval: c.OSD.PGs[id].Interval}); m.Lacks(seen) {
+			return &BehindError{Lacks: seen, have: m.Epoch, saved: c.OSD.Epoch}
+		}
 	}
-	if !behind {
-		return nil
+	if m.Epoch < c.OSD.Epoch {
+		return &BehindError{Lacks: wire.SeenInMap{Epoch: c.OSD.Epoch}, have: m.Epoch, saved: c.OSD.Epoch}
 	}
-	return fmt.Errorf("the monitors' map (epoch %d) lacks changes that this OSD has seen (epoch %d): "+
-		"they run on an old or empty store; stop them and use `capstan mon restore`", m.Epoch, c.OSD.Epoch)
+	return nil
 }

@@ -64,6 +64,7 @@ type Set struct {
 
 	env        *env.Env
 	send       func(Proposal)
+	proposed   bool // in this interval
 	proposedAt int64
 }
 
@@ -145,6 +146,9 @@ type Proposal struct {
 	InSync, Learners []clustermap.Member
 	Reason           string
 	Silent           bool // a peer is to leave only because it does not answer
+
+	Alone    *wire.Version       // see wire.PGCAS
+	Compared []clustermap.Member // likewise
 }
 
 // Propose asks the monitors for a new configuration (M1).
@@ -153,6 +157,7 @@ func (s *Set) Propose(inSync, learners []clustermap.Member, format string, args 
 }
 
 func (s *Set) propose(p Proposal) {
+	s.proposed = true
 	s.proposedAt = s.env.Now
 	s.send(p)
 }
@@ -181,8 +186,26 @@ func (s *Set) drop(q *Peer, reason string) Proposal {
 
 // ProposeLeave proposes to go on without this OSD, unless it has just made a proposal.
 func (s *Set) ProposeLeave(format string, args ...any) {
-	if s.proposedAt == s.AdoptedAt || s.SinceProposal() >= s.env.ResendNs {
+	if !s.justProposed() {
 		s.Propose(slices.DeleteFunc(slices.Clone(s.InSync), s.env.IsSelf), s.Learners, format, args...)
+	}
+}
+
+func (s *Set) justProposed() bool { return s.proposed && s.SinceProposal() < s.env.ResendNs }
+
+// ProposeAlone proposes to mark the PG as unconfirmed, unless this OSD has just made a proposal.
+func (s *Set) ProposeAlone(last wire.Version) {
+	if !s.justProposed() {
+		s.propose(Proposal{InSync: s.InSync, Learners: s.Learners, Alone: &last,
+			Reason: fmt.Sprintf("osd.%d has restarted as the last member", s.env.ID)})
+	}
+}
+
+// ProposeCompared proposes to forget former members, unless this OSD has just made a proposal.
+func (s *Set) ProposeCompared(former []clustermap.Member) {
+	if !s.justProposed() {
+		s.propose(Proposal{InSync: s.InSync, Learners: s.Learners, Compared: former,
+			Reason: fmt.Sprintf("osd.%d has no newer copy", former[0].ID)})
 	}
 }
 

@@ -40,6 +40,7 @@ type Deps struct {
 	Append  func(name string, muts []wire.ObjOp) // logs an entry
 
 	NextVersion func() wire.Version // of the next entry
+	KeepsBefore func() uint64       // shards of earlier intervals are no garbage yet (R13)
 }
 
 // Coder serves one PG. It does nothing unless this OSD is the active primary.

@@ -9,7 +9,8 @@ import (
 )
 
 // A shard is deleted only when no entry that names it can be the newest of its object again (EC4).
-// Ids are never reused, so such a verdict holds for ever, however late it arrives.
+// Ids are never reused, so such a verdict holds for ever, however late it arrives. An unconfirmed PG
+// may yet go back to another copy, so it gives no verdict on the shards that were made before (R13).
 
 // droppedShard is garbage once the entry that dropped it has committed.
 type droppedShard struct {
@@ -36,11 +37,13 @@ func (c *Coder) deleteDropped() {
 	c.delete(garbage)
 }
 
+func (c *Coder) mayBeNamedElsewhere(ref wire.ShardRef) bool { return ref.ID.Interval < c.KeepsBefore() }
+
 // delete asks once. The holders' sweeps find what that misses.
 func (c *Coder) delete(garbage []placedShard) {
 	byHolder := map[wire.OSDID][]wire.ShardRef{}
 	for _, s := range garbage {
-		if c.env.Map.IsUp(s.holder) {
+		if c.env.Map.IsUp(s.holder) && !c.mayBeNamedElsewhere(s.ref) {
 			byHolder[s.holder.ID] = append(byHolder[s.holder.ID], s.ref)
 		}
 	}
@@ -61,7 +64,7 @@ func (c *Coder) OnQuery(from wire.OSDID, m *wire.ShardQuery) {
 	var garbage []wire.ShardRef
 	for _, ref := range m.Shards {
 		placing := c.rules.placing(ref.Object) || c.rules.placesDirectly(ref.ID)
-		if ref.ID.Interval > c.Set.Interval || placing || c.Busy(ref.Object) || !c.owns(ref.Object) {
+		if ref.ID.Interval > c.Set.Interval || placing || c.Busy(ref.Object) || !c.owns(ref.Object) || c.mayBeNamedElsewhere(ref) {
 			continue
 		}
 		if blocks, err := c.Objects.BlockMap(ref.Object); err == nil && !blocks.Names(ref.ID) {

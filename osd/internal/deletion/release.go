@@ -39,11 +39,11 @@ func (r *Release) NewInterval() {
 	r.answer = nil
 }
 
-// Ask asks the primary, unless it has just done so.
-func (r *Release) Ask() {
+// Ask asks the primary, unless it has just done so. Whole says whether the copy is.
+func (r *Release) Ask(whole bool) {
 	if r.env.Now >= r.askAt && r.set.Primary != wire.NoOSD {
 		r.askAt = r.env.Now + askEveryNs
-		r.send(&wire.StrayQuery{PG: r.set.PG, Interval: r.set.Interval, Committed: r.log.Committed()})
+		r.send(&wire.StrayQuery{PG: r.set.PG, Interval: r.set.Interval, Committed: r.log.Committed(), Partial: !whole})
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Env is written by package osd. Components read it and add to Stats.
+// Env is written by package osd. Components read it, add to Stats and set DiskForgot.
 type Env struct {
 	ID       wire.OSDID
 	Instance wire.Instance
@@ -23,6 +23,11 @@ type Env struct {
 	OmapPart  int
 	// IsSelf reports whether a member is this OSD's store (R1).
 	IsSelf func(clustermap.Member) bool
+
+	// MapRefused says that Map has Refusers.
+	MapRefused bool
+	// DiskForgot is set by the PG that finds this OSD's disk to lack acknowledged writes.
+	DiskForgot bool
 
 	Stats Stats
 	Out   Output

@@ -52,6 +52,8 @@ type Log struct {
 	entries                        []*Entry
 	tail, last, durable, committed wire.Version
 
+	storedCommitted wire.Version // committed, as it was last submitted
+
 	stored   uint64     // transactions that are durable
 	inFlight []inFlight // those after them
 
@@ -85,6 +87,7 @@ func (l *Log) Load(tail, committed wire.Version, entries []*Entry, meta func(str
 		l.committed = l.last
 	}
 	l.durable = l.last
+	l.storedCommitted = l.committed
 	l.base = base
 	l.rebuildDedup()
 	return nil
@@ -277,9 +280,19 @@ func (l *Log) Submit(t *Txn) {
 	if len(t.Append) > 0 {
 		t.Committed = l.committed
 	}
+	if t.Committed != (wire.Version{}) {
+		l.storedCommitted = t.Committed
+	}
 	forClients := slices.ContainsFunc(t.Append, func(e *Entry) bool { return e.Client.Kind != wire.KindOSD })
 	l.inFlight = append(l.inFlight, inFlight{last: l.last, buffer: t.Buffer, submittedAt: l.env.Now, forClients: forClients})
 	l.write(t, l.stored+uint64(len(l.inFlight)))
+}
+
+// StoreCommitted stores that the whole log is committed, if that is so and no entry has taken it along.
+func (l *Log) StoreCommitted() {
+	if l.committed == l.last && l.storedCommitted != l.committed && l.committed != (wire.Version{}) {
+		l.Submit(&Txn{Committed: l.committed})
+	}
 }
 
 // SubmitChange submits a change of an object that no entry describes, such as a copy.

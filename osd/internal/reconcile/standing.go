@@ -1,8 +1,11 @@
 package reconcile
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
@@ -22,11 +25,24 @@ type Standing struct {
 	set *acting.Set
 	log *pglog.Log
 
-	current   bool         // the log has every acknowledged write
-	forgotten bool         // it certainly has not
-	newerOn   []wire.OSDID // see NewerOn
+	current   bool        // the log has every acknowledged write
+	forgotten bool        // it certainly has not
+	newer     []newerCopy // see NewerOn
 
 	departures []departure
+}
+
+// Copy is what an OSD outside the in-sync set has shown of its copy.
+type Copy struct {
+	On        wire.OSDID
+	Committed wire.Version
+	Whole     bool
+}
+
+// newerCopy has committed entries that the primary lacks.
+type newerCopy struct {
+	Copy
+	store clustermap.Member
 }
 
 // NewStanding returns the standing of a copy that has not been compared yet.
@@ -41,7 +57,9 @@ func (s *Standing) Inherit(parent *Standing) {
 }
 
 // NewInterval is called after the set has adopted one.
-func (s *Standing) NewInterval() { s.newerOn = nil }
+func (s *Standing) NewInterval() {
+	s.newer = slices.DeleteFunc(s.newer, func(c newerCopy) bool { return !s.env.Map.Awaits(s.set.PGConfig, c.On) })
+}
 
 // Agreed records that the copy has become the PG's state: by recovery, or in an active interval.
 func (s *Standing) Agreed() {
@@ -54,6 +72,7 @@ func (s *Standing) Forgot() {
 	if !s.forgotten {
 		s.env.Stats.Forgotten++
 	}
+	s.env.DiskForgot = true
 	s.current = false
 	s.forgotten = true
 }
@@ -71,29 +90,69 @@ func (s *Standing) compare(last, committed wire.Version) {
 // mayCut reports whether this primary may replace the logs of members with its own.
 func (s *Standing) mayCut() bool { return s.current || !s.compares }
 
-// MayReplace reports whether this primary may have the copy of an OSD outside the in-sync set
-// overwritten or deleted, given that copy's committed version. If not, it adds the OSD to NewerOn.
-// In a PG that was revived or given up, the operator has chosen among the copies.
-func (s *Standing) MayReplace(id wire.OSDID, committed wire.Version) bool {
-	if !s.compares || !s.log.Lacks(committed) || s.env.Map.HadLoss(s.set.PG) {
-		return true
+// Compare adds a copy to NewerOn if it is newer. In a PG that was revived or given up, the operator has
+// chosen among the copies.
+func (s *Standing) Compare(c Copy) {
+	m := s.env.Map
+	s.newer = slices.DeleteFunc(s.newer, func(known newerCopy) bool { return known.On == c.On })
+	switch skipped := s.skipped(c); {
+	case s.compares && (skipped || s.log.Lacks(c.Committed) && !m.HadLoss(s.set.PG)):
+		s.newer = append(s.newer, newerCopy{c, clustermap.Member{ID: c.On, UUID: m.OSDs[c.On].UUID}})
+		slices.SortFunc(s.newer, bestFirst)
+		s.env.DiskForgot = s.env.DiskForgot || skipped && !s.current
+	case m.Awaits(s.set.PGConfig, c.On):
+		s.confirmWith(c)
 	}
-	if !slices.Contains(s.newerOn, id) {
-		s.newerOn = append(s.newerOn, id)
-	}
-	return false
 }
 
-// NewerOn lists the OSDs outside the in-sync set that have shown, in this interval, committed entries
-// that this primary lacks.
-func (s *Standing) NewerOn() []wire.OSDID { return slices.Clone(s.newerOn) }
+func bestFirst(a, b newerCopy) int {
+	switch {
+	case a.Whole && !b.Whole, a.Whole == b.Whole && b.Committed.Less(a.Committed):
+		return -1
+	case a.Whole != b.Whole, a.Committed.Less(b.Committed):
+		return 1
+	}
+	return cmp.Compare(a.On, b.On)
+}
 
-// Outdated reports whether one of those is a learner. Operations then wait for the operator's choice.
+// MayReplace compares a copy, and reports whether this primary may have it overwritten or deleted. An
+// awaited copy is evidence until the monitors have recorded the comparison.
+func (s *Standing) MayReplace(c Copy) bool {
+	s.Compare(c)
+	return !s.isNewer(c.On) && !s.env.Map.Awaits(s.set.PGConfig, c.On) && !s.env.MapRefused
+}
+
+func (s *Standing) isNewer(id wire.OSDID) bool { return slices.Contains(s.NewerOn(), id) }
+
+// NewerOn lists the OSDs outside the in-sync set that have shown committed entries that this primary
+// lacks, the best copy first. It forgets them with the interval, unless the PG awaits them.
+func (s *Standing) NewerOn() (ids []wire.OSDID) {
+	for _, c := range s.newer {
+		if !s.env.Map.StoreGone(c.store) {
+			ids = append(ids, c.On)
+		}
+	}
+	return ids
+}
+
+// Outdated reports whether operations must wait for the operator's choice: a learner or an awaited OSD
+// has a newer copy, this OSD's disk is distrusted, or an OSD has refused the map.
 func (s *Standing) Outdated() bool {
-	for _, id := range s.newerOn {
-		if acting.Contains(s.set.Learners, id) {
+	for _, c := range s.newer {
+		if s.set.HasLearner(c.store) || s.env.Map.Awaits(s.set.PGConfig, c.On) {
 			return true
 		}
 	}
-	return false
+	return s.Distrusted() || s.env.MapRefused
+}
+
+// Explain says whom an outdated PG waits for, and why.
+func (s *Standing) Explain() string {
+	if s.env.MapRefused {
+		return fmt.Sprintf("the operator: osd.%d has seen changes that the monitors have forgotten", s.env.Map.Refusers()[0])
+	}
+	if newer := s.NewerOn(); len(newer) > 0 {
+		return fmt.Sprintf("the operator: osd.%d has acknowledged writes that osd.%d lacks", newer[0], s.env.ID)
+	}
+	return fmt.Sprintf("the copies of former members: the disk of osd.%d has forgotten writes", s.env.ID)
 }

@@ -157,9 +157,8 @@ func (l *Learner) askToStart() {
 	l.renewNonceIfDue()
 	l.askedAt = l.env.Now
 	m := &wire.LearnReq{PG: s.PG, Interval: s.Interval, Epoch: l.env.Map.Epoch, Nonce: l.nonce,
-		Complete: l.MayCount(), Last: l.Log.Last(), Sound: l.rules.mayUseLog()}
+		Complete: l.MayCount(), Last: l.Log.Last(), Sound: l.rules.mayUseLog(), Committed: l.Log.Committed()}
 	if m.Sound {
-		m.Committed = l.Log.Committed()
 		m.Versions, m.Objects = l.Log.Summary()
 	}
 	l.env.Out.Send(s.Primary, m)

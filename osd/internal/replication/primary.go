@@ -30,11 +30,16 @@ type Primary struct {
 	set   *acting.Set
 	log   *pglog.Log
 	flows []flow // by peer
+
+	restingAt wire.Version // where the log ended at the last call of AnnounceCommitted
 }
 
 type flow struct {
 	owes     bool // the peer has entries to acknowledge
 	resentAt int64
+
+	announced   wire.Version // see AnnounceCommitted
+	announcedAt int64
 }
 
 // NewPrimary returns the sending side of a PG.
@@ -103,6 +108,27 @@ func (p *Primary) sendEntries(q *acting.Peer) {
 func (p *Primary) ProbeIfLate(q *acting.Peer) {
 	if p.env.Now-q.SentAt >= p.env.ResendNs && q.Acked.Less(q.Sent) {
 		p.env.Out.Send(q.ID, p.header(q))
+	}
+}
+
+// AnnounceCommitted has all members store that the last entries are committed, if none was added since
+// the previous call. Otherwise only the next write would tell them, and an older disk could cut those
+// entries as if they had never been acknowledged (R10).
+func (p *Primary) AnnounceCommitted() {
+	last := p.log.Last()
+	rests := last == p.restingAt && last == p.log.Committed()
+	if p.restingAt = last; !rests || last == (wire.Version{}) {
+		return
+	}
+	p.log.StoreCommitted()
+	for _, q := range p.set.Members() {
+		if f := &p.flows[q.Index]; f.announced != last || q.AnsweredAt < f.announcedAt {
+			f.announced = last
+			f.announcedAt = p.env.Now
+			m := p.header(q)
+			m.Sent = 0 // a lease would delay a failover
+			p.env.Out.Send(q.ID, m)
+		}
 	}
 }
 

@@ -136,6 +136,9 @@ func (r *Replica) OnRepl(from wire.Instance, m *wire.Repl, data []byte, sums []u
 		}
 	}
 	r.Log.Commit(m.Committed)
+	if len(m.Entries) == 0 && m.Sent == 0 { // see AnnounceCommitted
+		r.Log.StoreCommitted()
+	}
 	if len(t.Append) == 0 {
 		return
 	}

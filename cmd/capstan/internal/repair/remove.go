@@ -31,6 +31,22 @@ func hasLeft(m *clustermap.OSDMap, id string) bool {
 	return true
 }
 
+// checkNotAwaited fails if a stopped OSD may have writes that the running ones have forgotten.
+func checkNotAwaited(m *clustermap.OSDMap, id string) error {
+	awaiting := m.AwaitingPGs()
+	for _, o := range m.OSDs {
+		switch {
+		case strconv.Itoa(int(o.ID)) != id:
+		case o.RefusesMap:
+			return fmt.Errorf("osd.%s has seen changes that the monitors have forgotten: "+
+				"see `capstan health`, or add --force to give up what only it has", id)
+		case awaiting[o.ID] > 0:
+			return fmt.Errorf("osd.%s may have the newest copy of %d PGs: start it, or add --force if its disk is dead", id, awaiting[o.ID])
+		}
+	}
+	return nil
+}
+
 // WaitRemovable waits until the disk of a stopped OSD is of no more use. No record says which PGs it has
 // had, so all new copies must have been read. It calls progress when the reason for waiting changes.
 func WaitRemovable(ctx context.Context, e *connect.Env, id string, progress func(waitsFor string)) error {
@@ -42,6 +58,9 @@ func WaitRemovable(ctx context.Context, e *connect.Env, id string, progress func
 		}
 		if !hasLeft(maps.OSD, id) {
 			return nil
+		}
+		if err := checkNotAwaited(maps.OSD, id); err != nil {
+			return err
 		}
 		var waitsFor string
 		switch pgs, err := admin.ReadNewCopies(ctx, maps.OSD); {

@@ -1,8 +1,8 @@
 package repair
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,6 +21,9 @@ type PGCopies struct {
 	InSync []clustermap.Member `json:"in_sync"`
 	Copies []PGCopy            `json:"copies"`           // the newest first
 	Silent []string            `json:"silent,omitempty"` // OSDs that could not be asked, and why
+
+	// Outdated says that the PG runs on a copy that lacks writes, or may lack some.
+	Outdated bool `json:"outdated,omitempty"`
 
 	id wire.PGID
 }
@@ -43,6 +46,8 @@ func (c *PGCopies) Text() string {
 	state := "is served by its members"
 	if c.Lost {
 		state = "is LOST: no member has a whole copy"
+	} else if c.Outdated {
+		state = "is OUTDATED: its members may lack acknowledged writes"
 	}
 	fmt.Fprintf(&b, "pg %s %s\n", c.PG, state)
 	for _, x := range c.Copies {
@@ -69,10 +74,14 @@ func FindCopies(ctx context.Context, e *connect.Env, pg string) (*PGCopies, erro
 		return nil, err
 	}
 	defer m.Close()
-	return findCopies(ctx, e, m, self, pg)
+	reports, err := fetchReports(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	return findCopies(ctx, e, m, self, pg, reports[pg])
 }
 
-func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.Instance, pg string) (*PGCopies, error) {
+func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.Instance, pg string, report pgReport) (*PGCopies, error) {
 	om := m.OSDMap()
 	i := slices.IndexFunc(om.PGIDs(), func(id wire.PGID) bool { return id.String() == pg })
 	if i < 0 {
@@ -80,7 +89,7 @@ func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.I
 	}
 	id := om.PGIDs()[i]
 	cfg := om.PGs[id]
-	c := &PGCopies{PG: pg, id: id, Lost: om.Lost(cfg), InSync: cfg.InSync, Copies: []PGCopy{}}
+	c := &PGCopies{PG: pg, id: id, Lost: om.Lost(cfg), Outdated: report.outdated(), InSync: cfg.InSync, Copies: []PGCopy{}}
 	for _, o := range om.OSDIDs() {
 		d := om.OSDs[o]
 		if !d.Up {
@@ -125,7 +134,7 @@ func queryCopy(ctx context.Context, e *connect.Env, om *clustermap.OSDMap, self 
 	return a, nil
 }
 
-// Revive makes an OSD's copy the only member of a lost PG, and describes what may be lost. Without
+// Revive makes an OSD's copy the only member of a lost or outdated PG, and describes what may be lost. Without
 // apply it changes nothing.
 func Revive(ctx context.Context, e *connect.Env, pg string, osd wire.OSDID, apply bool) (loss string, err error) {
 	self := connect.NewInstance(wire.KindTool, 0)
@@ -134,11 +143,15 @@ func Revive(ctx context.Context, e *connect.Env, pg string, osd wire.OSDID, appl
 		return "", err
 	}
 	defer m.Close()
-	c, err := findCopies(ctx, e, m, self, pg)
+	reports, err := fetchReports(ctx, m)
 	if err != nil {
 		return "", err
 	}
-	if !c.Lost {
+	c, err := findCopies(ctx, e, m, self, pg, reports[pg])
+	if err != nil {
+		return "", err
+	}
+	if !c.Lost && !c.Outdated {
 		for _, mb := range c.InSync {
 			if !m.OSDMap().StoreGone(mb) {
 				return "", fmt.Errorf("pg %s is not lost: osd.%d has store %v, as far as the monitors know; start that OSD with it, or, if that disk is dead, with an empty directory", pg, mb.ID, mb.UUID)
@@ -159,10 +172,13 @@ func (c *PGCopies) loss(osd wire.OSDID) (string, error) {
 	}
 	x := c.Copies[i]
 	loss := fmt.Sprintf("pg %s will go on with what osd.%d has: %d objects, the last change of its log is %s. What was written after it had left the PG is lost, if anything was", c.PG, osd, x.Objects, x.Last)
+	if c.Outdated {
+		loss = c.outdatedLoss(x)
+	}
 	if !x.Whole {
 		loss += "; it was being filled when its source was lost, or its store was salvaged: OBJECTS THAT IT LACKS WILL BE GONE"
 	}
-	if i > 0 {
+	if i > 0 && !c.Outdated {
 		loss += fmt.Sprintf("; osd.%d has a better copy (log ends at %s)", c.Copies[0].OSD, c.Copies[0].Last)
 	}
 	if len(c.Silent) > 0 {
@@ -196,11 +212,14 @@ type Revived struct {
 	Left string `json:"left_out,omitempty"`
 }
 
-// ReviveAll revives every lost PG of which the OSD has the newest complete copy. On error it also
-// returns the PGs handled so far.
+// ReviveAll revives every lost PG of which the OSD has the newest complete copy, and every outdated
+// one that loses nothing with that copy. On error it also returns the PGs handled so far.
 func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, apply bool) ([]Revived, error) {
-	return continueLost(ctx, e, apply, func(c *PGCopies, _ *clustermap.OSDMap) (r Revived, _ wire.OSDID, err error) {
-		if r.Left = c.skipReason(osd); r.Left == "" {
+	return continueLost(ctx, e, apply, osd, func(c *PGCopies, m *clustermap.OSDMap) (r Revived, _ wire.OSDID, err error) {
+		if c.Outdated {
+			r.Left = c.outdatedSkipReason(m, osd)
+		}
+		if r.Left = cmp.Or(r.Left, c.skipReason(osd)); r.Left == "" {
 			r.Loss, err = c.loss(osd)
 		}
 		return r, osd, err
@@ -209,7 +228,7 @@ func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, apply bool) 
 
 // GiveUpAll is ReviveAll for the lost PGs of which no OSD has an object.
 func GiveUpAll(ctx context.Context, e *connect.Env, apply bool) ([]Revived, error) {
-	return continueLost(ctx, e, apply, func(c *PGCopies, m *clustermap.OSDMap) (Revived, wire.OSDID, error) {
+	return continueLost(ctx, e, apply, wire.NoOSD, func(c *PGCopies, m *clustermap.OSDMap) (Revived, wire.OSDID, error) {
 		up := m.UpSet(c.id)
 		switch reason := c.keepReason(); {
 		case reason != "":
@@ -234,7 +253,8 @@ func (c *PGCopies) keepReason() string {
 // heirChooser picks the OSD with which a lost PG goes on, unless it sets Revived.Left.
 type heirChooser func(*PGCopies, *clustermap.OSDMap) (Revived, wire.OSDID, error)
 
-func continueLost(ctx context.Context, e *connect.Env, apply bool, choose heirChooser) ([]Revived, error) {
+// continueLost passes over the lost PGs, and over those of which the OSD newerOn has a newer copy.
+func continueLost(ctx context.Context, e *connect.Env, apply bool, newerOn wire.OSDID, choose heirChooser) ([]Revived, error) {
 	self := connect.NewInstance(wire.KindTool, 0)
 	m, err := e.DialMonitorsAs(ctx, self)
 	if err != nil {
@@ -242,16 +262,17 @@ func continueLost(ctx context.Context, e *connect.Env, apply bool, choose heirCh
 	}
 	defer m.Close()
 	om, out := m.OSDMap(), []Revived{}
-	salvaged, err := salvagedPGs(ctx, m)
+	reports, err := fetchReports(ctx, m)
 	if err != nil {
 		return nil, err
 	}
 	for _, id := range om.PGIDs() {
 		hasMember := slices.ContainsFunc(om.PGs[id].InSync, func(mb clustermap.Member) bool { return !om.StoreGone(mb) })
-		if hasMember && !salvaged[id.String()] {
+		report := reports[id.String()]
+		if hasMember && !report.Salvaged && !slices.Contains(report.NewerOn, newerOn) {
 			continue
 		}
-		c, err := findCopies(ctx, e, m, self, id.String())
+		c, err := findCopies(ctx, e, m, self, id.String(), report)
 		if err != nil {
 			return out, err
 		}
@@ -266,26 +287,6 @@ func continueLost(ctx context.Context, e *connect.Env, apply bool, choose heirCh
 		out = append(out, r)
 	}
 	return out, nil
-}
-
-// salvagedPGs names the PGs whose last member has lost a part of its copy.
-func salvagedPGs(ctx context.Context, m *monc.Client) (map[string]bool, error) {
-	dump, err := connect.MonCommand(ctx, m, "pg", "dump")
-	if err != nil {
-		return nil, err
-	}
-	var rows []struct {
-		PG       string
-		Salvaged bool
-	}
-	if err := json.Unmarshal(dump, &rows); err != nil {
-		return nil, err
-	}
-	salvaged := map[string]bool{}
-	for _, r := range rows {
-		salvaged[r.PG] = r.Salvaged
-	}
-	return salvaged, nil
 }
 
 func revive(ctx context.Context, m *monc.Client, pg string, osd wire.OSDID) error {

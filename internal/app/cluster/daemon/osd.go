@@ -49,7 +49,11 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 		return nil
 	})
 	if err != nil && ctx.Err() == nil {
-		exits.Note(e, &wire.OSDNote{ID: wire.OSDID(id), Host: e.Conf.OSDHost, Device: cmp.Or(e.Conf.OSDDevice, dir), Reason: err.Error()})
+		note := &wire.OSDNote{ID: wire.OSDID(id), Host: e.Conf.OSDHost, Device: cmp.Or(e.Conf.OSDDevice, dir), Reason: err.Error()}
+		if behind := new(mapfile.BehindError); errors.As(err, &behind) {
+			note.Refuses = &behind.Lacks
+		}
+		exits.Note(e, note)
 	}
 	return d, err
 }

@@ -12,9 +12,17 @@ func (s *Status) adviseOnDisks() {
 	if reason := s.whyDisksAreNeeded(); reason != "" {
 		advice = "; keep its disk, which may have the last copy of some data: " + reason
 	}
+	awaited := map[string]bool{}
+	for id := range s.maps.OSD.AwaitingPGs() {
+		awaited[fmt.Sprintf("osd.%d", id)] = true
+	}
 	for _, list := range [][]Warning{s.Warnings, s.ofMaps} {
-		for i := range list {
-			if list[i].Code == "OSD_DOWN" {
+		for i, w := range list {
+			switch {
+			case w.Code != "OSD_DOWN":
+			case awaited[w.Subject]:
+				list[i].Do += "; keep its disk, which may have the newest copy of some PGs"
+			default:
 				list[i].Do += advice
 			}
 		}
@@ -32,6 +40,15 @@ func (s *Status) whyDisksAreNeeded() string {
 	}
 	if unserved > 0 {
 		return fmt.Sprintf("%d PGs have no copy on a running OSD", unserved)
+	}
+	for _, w := range s.Warnings {
+		if w.Code == "OSD_REFUSES_MAP" || w.Code == "PG_OUTDATED" {
+			return "running OSDs may have outdated data (" + w.Code + ")"
+		}
+	}
+	if s.uncompared > 0 {
+		return fmt.Sprintf("%d PGs have not been compared since their running OSD started; "+
+			"if this disk is dead, replacing it ends their wait", s.uncompared)
 	}
 	for _, c := range s.Coding {
 		if c.Lost > 0 || c.SpareOSDs < 0 {

@@ -13,7 +13,7 @@ import (
 
 // warnings lists the problems that the maps show, worst first.
 func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes map[wire.OSDID]mon.OSDNote, launcher advice.Launcher) []Warning {
-	out := []Warning{}
+	out := append([]Warning{}, awaitedWarnings(om, notes)...)
 	add := func(code, subject, do, format string, a ...any) {
 		out = append(out, warn(code, subject, do, format, a...))
 	}
@@ -58,7 +58,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 			continue
 		}
 		gone := fmt.Sprintf("`capstan osd out %d` when it will not come back", id)
-		if (!o.In || o.Reweight == 0) && !needed(om, id) {
+		if (!o.In || o.Reweight == 0) && !needed(om, id) && !refusesMap(o, notes[id]) {
 			gone = fmt.Sprintf("no PG needs it: `capstan osd rm %d` when it will not come back", id)
 		}
 		name := fmt.Sprintf("osd.%d", id)
@@ -92,11 +92,11 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 	return out
 }
 
-// needed reports whether any PG names the OSD.
+// needed reports whether any PG names the OSD, or awaits it.
 func needed(om *clustermap.OSDMap, id wire.OSDID) bool {
 	is := func(m clustermap.Member) bool { return m.ID == id }
 	for _, pg := range om.PGs {
-		if slices.ContainsFunc(pg.InSync, is) || slices.ContainsFunc(pg.Learners, is) {
+		if slices.ContainsFunc(pg.InSync, is) || slices.ContainsFunc(pg.Learners, is) || om.Awaits(pg, id) {
 			return true
 		}
 	}

@@ -8,7 +8,7 @@ import (
 // causesFirst lists the codes that explain others, each before those that it can cause.
 var causesFirst = []string{
 	"NETWORK", "DISK_HUNG", "OSD_UNSTEADY", "OSD_SLOW",
-	"WRONG", "OSD_HOST_FULL", "OSD_FULL", "PG_LOST", "PG_CLOSED", "RANK_DAMAGED",
+	"WRONG", "OSD_REFUSES_MAP", "OSD_HOST_FULL", "OSD_FULL", "PG_LOST", "PG_CLOSED", "RANK_DAMAGED",
 	"BLOCKED", // it names the end of a chain, whereas a daemon may be down without harm
 	"DAEMON_SILENT", "OSD_DOWN", "MON_DISK", "MON_DOWN",
 }

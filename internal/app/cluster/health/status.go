@@ -46,6 +46,7 @@ type Status struct {
 	launcher advice.Launcher
 
 	unfinalized bool
+	uncompared  int // PGs whose primary may have an older copy than an OSD that is down
 }
 
 // Growing is a pool whose PGs are split in steps.
@@ -160,12 +161,16 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 		Broken     uint64
 		Names      []string `json:"broken_names"`
 		MarkedLost uint64   `json:"marked_lost"`
-		NewerOn    []int    `json:"newer_on"`
 		Salvaged   bool
 		Primary    int
+		standing
 	}
 	if err := json.Unmarshal(dump, &rows); err != nil {
 		return err
+	}
+	configs := map[string]clustermap.PGConfig{}
+	for pg, cfg := range s.maps.OSD.PGs {
+		configs[pg.String()] = cfg
 	}
 	var marked uint64
 	for _, r := range rows {
@@ -174,9 +179,7 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 			do := fmt.Sprintf("start every OSD that may have a whole copy, which `capstan pg copies %s` lists; otherwise `capstan pg revive all osd.%d --yes` goes on with the rest", r.PG, r.Primary)
 			s.warnFirst(warn("PG_LOST", "pg "+r.PG, do, "pg %s: the store of its last member, osd.%d, has lost a part of it", r.PG, r.Primary))
 		}
-		for _, id := range r.NewerOn {
-			s.warnFirst(warn("PG_OUTDATED", "pg "+r.PG, "", "pg %s: osd.%d has forgotten acknowledged writes, which osd.%d still has", r.PG, r.Primary, id))
-		}
+		s.addStanding(r.PG, configs[r.PG], r.standing)
 		if r.Broken == 0 {
 			continue
 		}

@@ -39,5 +39,5 @@ func (s *Status) upgradeWarnings(ctx context.Context, c *adminc.Client) []Warnin
 		return nil
 	}
 	return []Warning{warn("UPGRADE_PENDING", "cluster", "",
-		"all daemons are upgraded, but snapshots, limits of users, rate limits and the event log wait for the upgrade to be finalized")}
+		"all daemons are upgraded, but newer features, such as the protection against older disks, wait for the upgrade to be finalized")}
 }

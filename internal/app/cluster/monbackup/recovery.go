@@ -21,11 +21,16 @@ type Recovery struct {
 	state  mon.State
 	heard  map[wire.Member]bool
 	silent map[string]error // by OSD: why it has not answered
+
+	copies   []mapfile.Copy
+	refusers map[wire.Member]bool // see fork.go
 }
 
 // NewRecovery starts from a backup.
 func NewRecovery(backup mon.State) *Recovery {
-	return &Recovery{state: backup, heard: map[wire.Member]bool{}, silent: map[string]error{}}
+	r := &Recovery{state: backup, heard: map[wire.Member]bool{}, silent: map[string]error{}, refusers: map[wire.Member]bool{}}
+	r.noteRefusers(backup.OSD)
+	return r
 }
 
 // Add takes in the copy of one OSD.
@@ -34,6 +39,11 @@ func (r *Recovery) Add(c mapfile.Copy) error {
 		return fmt.Errorf("the maps of osd.%d are of cluster %v, the backup is of %v", c.Owner.ID, c.OSD.Cluster, r.state.OSD.Cluster)
 	}
 	r.heard[c.Owner] = true
+	if c.OSD.Equal(r.state.OSD) { // most are, and a large cluster's would not all fit in memory
+		c.OSD = r.state.OSD
+	}
+	r.copies = append(r.copies, c)
+	r.noteRefusers(c.OSD)
 	if supersedes(c.OSD, r.state.OSD, c.OSD.Epoch > r.state.OSD.Epoch, osdMapHides) {
 		r.state.OSD = c.OSD
 	}
@@ -101,6 +111,9 @@ func (r *Recovery) State(without []string) (mon.State, error) {
 	}
 	s, mons := r.state, *r.state.Mon
 	s.OSD, s.FS, s.Mon = s.OSD.Clone(), s.FS.Clone(), &mons
+	if first, forked := r.firstHistory(); forked {
+		s.OSD, s.FS = r.rejoin(first)
+	}
 	s.OSD.Epoch += epochGap
 	s.FS.Epoch += epochGap
 	s.Mon.Epoch += epochGap

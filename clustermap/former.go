@@ -1,0 +1,94 @@
+package clustermap
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// MaxFormer limits the former members that a PG remembers.
+const MaxFormer = 8
+
+// Former is a member that has left a PG and was not replaced. If the last member restarts from an older
+// disk, the former members are the only ones that have the later writes (docs/internals/replication.md, R13).
+type Former struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Member   Member
+	// Since is the interval in which the PG went on without comparing its log with this member's.
+	// It is 0 if the PG has not done so.
+	Since uint64
+	// Had is where the PG's log ended at that time.
+	Had wire.Version
+}
+
+// Skipped reports whether the PG has gone on without the entry of a version, because it was written
+// before Since and after the end of the PG's log.
+func (f Former) Skipped(v wire.Version) bool { return f.Had.Less(v) && v.Interval < f.Since }
+
+// Covers reports whether the PG is marked as unconfirmed for this member, with a log that ends at last.
+func (f Former) Covers(last wire.Version) bool { return f.Since != 0 && !last.Less(f.Had) }
+
+// Awaited returns the former members that may have a newer copy of a PG, in the order in which they
+// left. The PG is unconfirmed while there are any.
+func (m *OSDMap) Awaited(c PGConfig) (awaited []Former) {
+	for _, f := range c.Former {
+		if f.Since != 0 && !m.StoreGone(f.Member) {
+			awaited = append(awaited, f)
+		}
+	}
+	return awaited
+}
+
+// Awaits reports whether an OSD is among those of Awaited.
+func (m *OSDMap) Awaits(c PGConfig, id wire.OSDID) bool {
+	return slices.ContainsFunc(m.Awaited(c), func(f Former) bool { return f.Member.ID == id })
+}
+
+// DownSince returns an awaited OSD that is down, and has left the PG after the given one.
+func (m *OSDMap) DownSince(c PGConfig, id wire.OSDID) (wire.OSDID, bool) {
+	for _, f := range slices.Backward(m.Awaited(c)) {
+		if f.Member.ID == id {
+			break
+		}
+		if !m.IsUp(f.Member) {
+			return f.Member.ID, true
+		}
+	}
+	return wire.NoOSD, false
+}
+
+// AwaitingPGs counts, for each OSD, the PGs that await it.
+func (m *OSDMap) AwaitingPGs() map[wire.OSDID]int {
+	counts := map[wire.OSDID]int{}
+	for _, c := range m.PGs {
+		for _, f := range m.Awaited(c) {
+			counts[f.Member.ID]++
+		}
+	}
+	return counts
+}
+
+// configFor returns what a peer of the given level can read of a configuration.
+func configFor(c PGConfig, level wire.Level) PGConfig {
+	if level < wire.Level7 {
+		c.Former = nil
+	}
+	return c
+}
+
+// withoutFormer returns a table of PGs for peers below level 7. It copies the table only if it must.
+func withoutFormer(pgs map[wire.PGID]PGConfig) map[wire.PGID]PGConfig {
+	known, copied := pgs, false
+	for pg, c := range pgs {
+		if c.Former == nil {
+			continue
+		}
+		if !copied {
+			known = maps.Clone(pgs)
+			copied = true
+		}
+		known[pg] = configFor(c, wire.Level6)
+	}
+	return known
+}

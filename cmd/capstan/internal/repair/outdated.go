@@ -1,0 +1,67 @@
+package repair
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/monc"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// pgReport is what a PG's primary has said about the copies.
+type pgReport struct {
+	PG         string
+	Salvaged   bool         // the last member has lost a part of its copy
+	NewerOn    []wire.OSDID `json:"newer_on"`
+	Distrusted bool
+}
+
+// outdated reports whether the PG waits for the operator to choose among its copies.
+func (r pgReport) outdated() bool { return len(r.NewerOn) > 0 || r.Distrusted }
+
+// fetchReports returns the report of each PG, by its name.
+func fetchReports(ctx context.Context, m *monc.Client) (map[string]pgReport, error) {
+	dump, err := connect.MonCommand(ctx, m, "pg", "dump")
+	if err != nil {
+		return nil, err
+	}
+	var rows []pgReport
+	if err := json.Unmarshal(dump, &rows); err != nil {
+		return nil, err
+	}
+	reports := map[string]pgReport{}
+	for _, r := range rows {
+		reports[r.PG] = r
+	}
+	return reports, nil
+}
+
+// outdatedLoss describes what an outdated PG loses if it goes on with one copy.
+func (c *PGCopies) outdatedLoss(x PGCopy) string {
+	loss := fmt.Sprintf("pg %s will go on with what osd.%d has: %d objects, the last change of its log is %s", c.PG, x.OSD, x.Objects, x.Last)
+	for _, other := range c.Copies {
+		if other.last != x.last {
+			loss += fmt.Sprintf("; what only osd.%d has is lost (log ends at %s)", other.OSD, other.Last)
+		}
+	}
+	return loss
+}
+
+// outdatedSkipReason says why an outdated PG might lose writes with the OSD's copy, or returns "".
+func (c *PGCopies) outdatedSkipReason(m *clustermap.OSDMap, osd wire.OSDID) string {
+	cfg := m.PGs[c.id]
+	awaited := m.Awaited(cfg)
+	i := slices.IndexFunc(awaited, func(f clustermap.Former) bool { return f.Member.ID == osd })
+	unwritten := func(x PGCopy) bool { return x.Role == "primary" && i >= 0 && x.last == awaited[i].Had }
+	if !slices.ContainsFunc(c.Copies, unwritten) {
+		return fmt.Sprintf("its members may have writes that osd.%d lacks: see `capstan pg copies %s`", osd, c.PG)
+	}
+	if id, is := m.DownSince(cfg, osd); is {
+		return fmt.Sprintf("osd.%d is down, and may have a still newer copy", id)
+	}
+	return ""
+}

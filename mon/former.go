@@ -1,0 +1,68 @@
+package mon
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// keepsFormer reports whether the map records the former members of PGs (R13). Monitors before 0.7.0
+// could not read them, so an upgraded cluster begins when it is finalized.
+func (s State) keepsFormer() bool { return s.policy().KeepsFormer }
+
+// nextFormer returns the former members of a PG that goes from old to a new in-sync set. A PG that has
+// all its replicas remembers only those that it awaits.
+func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inSync []clustermap.Member) []clustermap.Former {
+	all := slices.Clone(old.Former)
+	for _, mb := range old.InSync {
+		all = append(all, clustermap.Former{Member: mb})
+	}
+	undersized := len(inSync) < m.Pools[pg.Pool].Size
+	var next []clustermap.Former
+	for _, f := range all {
+		if !slices.Contains(inSync, f.Member) && !m.StoreGone(f.Member) && (undersized || f.Since != 0) {
+			next = append(next, f)
+		}
+	}
+	if len(next) > clustermap.MaxFormer { // a member that left later has all that an earlier one has
+		i := max(slices.IndexFunc(next, func(f clustermap.Former) bool { return f.Since == 0 }), 0)
+		next = slices.Delete(next, i, i+1)
+	}
+	return next[max(len(next)-clustermap.MaxFormer, 0):]
+}
+
+// concernsFormer reports whether a proposal marks its PG as unconfirmed, or reports a comparison.
+func (c *PGCAS) concernsFormer() bool { return c.Alone != nil || len(c.Compared) > 0 }
+
+// applyToFormer begins an interval with the same members, and other former ones.
+func (c *PGCAS) applyToFormer(e *edit, cfg clustermap.PGConfig, byPrimary bool) error {
+	if !byPrimary {
+		return refuse(EPERM, "osd.%d is not primary of pg %v", c.From, c.PG)
+	}
+	if len(c.AddLearners)+len(c.DropLearners)+len(c.AddMembers)+len(c.DropMembers) > 0 {
+		return refuse(EINVAL, "pg %v: osd.%d asks to change present and former members at once", c.PG, c.From)
+	}
+	var former []clustermap.Former
+	for _, f := range cfg.Former {
+		if c.Alone != nil && !f.Covers(*c.Alone) {
+			f.Since = cfg.Interval + 1
+			f.Had = *c.Alone
+		}
+		if !slices.Contains(c.Compared, f.Member) {
+			former = append(former, f)
+		}
+	}
+	if slices.Equal(former, cfg.Former) {
+		return refuse(EINVAL, "pg %v: osd.%d asks for no change of the former members", c.PG, c.From)
+	}
+	cfg.Former = former
+	e.succeed(c.PG, cfg, cfg.InSync, cfg.Learners)
+	return nil
+}
+
+// outdated reports whether a PG's primary has said that the operator must choose among its copies.
+func (l *Leader) outdated(pg wire.PGID) bool {
+	stat, reported := l.pgStats[pg]
+	return reported && stat.Interval == l.state.OSD.PGs[pg].Interval && (len(stat.NewerOn) > 0 || stat.Distrusted)
+}

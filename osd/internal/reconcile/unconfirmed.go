@@ -1,0 +1,93 @@
+package reconcile
+
+import (
+	"math"
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A last member that has restarted has nobody to compare its log with. Before it serves, it has the
+// monitors mark the PG as unconfirmed (R13). The mark is in the map, so no disk image can take it back,
+// and every later primary has it.
+
+func (s *Standing) awaited() []clustermap.Former { return s.env.Map.Awaited(s.set.PGConfig) }
+
+// Uncompared reports whether this OSD's log has met no other since the OSD started.
+func (s *Standing) Uncompared() bool { return !s.current }
+
+// LacksMark reports whether the log is uncompared, and the map does not say so for some former member.
+func (s *Standing) LacksMark() bool {
+	unmarked := func(f clustermap.Former) bool { return !f.Covers(s.log.Last()) && !s.env.Map.StoreGone(f.Member) }
+	return !s.current && slices.ContainsFunc(s.set.Former, unmarked)
+}
+
+// EnsureMark reports whether a reconciled primary may become active. If the PG must be marked first, it
+// proposes that.
+func (s *Standing) EnsureMark() bool {
+	if s.LacksMark() {
+		s.set.ProposeAlone(s.log.Last())
+		return false
+	}
+	return true
+}
+
+// Activated records that the primary serves its log. That confirms the log, unless a former member
+// may still contradict it.
+func (s *Standing) Activated() {
+	if len(s.awaited()) == 0 {
+		s.Agreed()
+	}
+}
+
+// Distrusted reports whether the PG is unconfirmed, and rests on a disk that has forgotten writes in
+// another PG. It has then probably forgotten some in this one too.
+func (s *Standing) Distrusted() bool {
+	return s.env.DiskForgot && !s.current && len(s.awaited()) > 0
+}
+
+// KeepsShardsBefore returns the first interval whose shards the primary may call garbage. A newer copy
+// of the PG may name any earlier shard.
+func (s *Standing) KeepsShardsBefore() (interval uint64) {
+	if s.env.MapRefused {
+		return math.MaxUint64
+	}
+	for _, f := range s.awaited() {
+		interval = max(interval, f.Since)
+	}
+	return interval
+}
+
+// skipped reports whether the PG went on without an entry that an OSD knows to be committed. Unlike the
+// log, the mark still shows that after any number of writes.
+func (s *Standing) skipped(c Copy) bool {
+	if s.env.Map.HadLoss(s.set.PG) && !s.env.Map.Awaits(s.set.PGConfig, c.On) {
+		return false // its copy may be the one that the operator has rejected
+	}
+	return slices.ContainsFunc(s.awaited(), func(f clustermap.Former) bool { return f.Skipped(c.Committed) })
+}
+
+// confirmWith proposes to stop waiting for an OSD whose copy is not newer. A whole copy also answers
+// for the members that had left before it. An empty one may have been deleted.
+func (s *Standing) confirmWith(c Copy) {
+	proves := c.Whole && c.Committed != wire.Version{}
+	awaited := s.awaited()
+	i := slices.IndexFunc(awaited, func(f clustermap.Former) bool { return f.Member.ID == c.On })
+	compared := []clustermap.Member{awaited[i].Member}
+	for _, f := range awaited[:i] {
+		if proves && f.Since == awaited[i].Since && !s.isNewer(f.Member.ID) {
+			compared = append(compared, f.Member)
+		}
+	}
+	s.set.ProposeCompared(compared)
+}
+
+// MayFill reports whether this primary may have a learner's copy overwritten.
+func (s *Standing) MayFill(c Copy) bool { return s.MayReplace(c) && !s.Outdated() }
+
+// Awaited reports whether the primary waits to hear of this OSD's copy, which is outside the PG.
+func (s *Standing) Awaited() bool {
+	return s.set.Role == acting.None && s.env.Map.Awaits(s.set.PGConfig, s.env.ID)
+}
