@@ -30,5 +30,7 @@
 //
 // A call fails with EIO if the session was evicted, for example after the process was stopped for a
 // long time, and another client has changed or locked the file. The library reconnects by itself.
-// Open the file again, and write what was not synced.
+// The next [FS.Sync] reports the loss, once. Until then the program cannot delete or overwrite older
+// files, since they may be the originals of what is lost. After that Sync, open the file again, and
+// write what was not synced.
 package capstanfs

@@ -106,7 +106,7 @@ func trustedName(t *testing.T) (*world, parkedKernel, wire.Ino) {
 	w.play(t, "dir d caps=pAsLsXsFs")
 	d := w.inos["d"]
 	w.play(t, "lookup l d a", "r2 lookup d/a")
-	w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
+	w.play(t, "reply lookup ino=a caps=pAsLsFs", "l: a")
 	if w.tells(d, "a") == 0 {
 		t.Fatal("the name has no timeout: the test shows nothing")
 	}

@@ -57,7 +57,7 @@ func TestNoNameIsTrustedWhileAnAbandonedChangeIsUnderWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, d := calmDirectory(t)
 		w.play(t, "lookup l d a", "r2 lookup d/a")
-		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
+		w.play(t, "reply lookup ino=a caps=pAsLsFs", "l: a")
 		if w.tells(d, "a") == 0 {
 			t.Fatal("a calm directory gets no timeouts: the test shows nothing")
 		}
@@ -71,13 +71,13 @@ func TestNoNameIsTrustedWhileAnAbandonedChangeIsUnderWay(t *testing.T) {
 		go func() { told <- w.tells(d, "a") }() // only the rank knows whether the name is still there
 		synctest.Wait()
 		w.events = nil
-		w.play(t, "reply lookup ino=a caps=pAsLs")
+		w.play(t, "reply lookup ino=a caps=pAsLsFs")
 		if ttl := <-told; ttl != 0 {
 			t.Errorf("a is trusted for %v while its rename may be carried out", ttl)
 		}
 		w.play(t, "reply rename")
 		w.play(t, "lookup l d b", "r4 lookup d/b")
-		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
+		w.play(t, "reply lookup ino=a caps=pAsLsFs", "l: a")
 		w.play(t, "wait 3s")
 		if ttl := w.tells(d, "b"); ttl == 0 {
 			t.Error("no timeouts any more")
@@ -91,7 +91,7 @@ func TestARenameThatWasGivenUpMovesNoName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, d := calmDirectory(t)
 		w.play(t, "lookup l d a", "r2 lookup d/a")
-		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
+		w.play(t, "reply lookup ino=a caps=pAsLsFs", "l: a")
 		w.tells(d, "a")
 		locked := lockedKernel{unlock: make(chan struct{})}
 		defer close(locked.unlock)

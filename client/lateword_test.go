@@ -178,7 +178,7 @@ func TestAnOldAnswerIsNotBelievedAfterARename(t *testing.T) {
 				}
 				end := ask()
 				q := w.next(1)
-				moved := w.run(func(k *Caller) error { return w.c.Rename(k, dirD, "f", dirE, "x", 0) })
+				moved := w.run(func(k *Caller) error { return w.c.Rename(k, dirD, "f", dirE, "x", wire.RenameNoReplace) })
 				w.tell(0, &wire.Reply{Tid: w.next(0).Tid})
 				if err := moved(); err != nil {
 					t.Fatal(err)

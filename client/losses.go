@@ -35,13 +35,22 @@ func (c *Client) Flush(ctx context.Context) error {
 	return cmp.Or(c.files.Flush(ctx), err)
 }
 
-// Sync is Flush that fails if anything is lost. A client without a mount reports each loss once. On a
-// mount, the error lasts until the loss is accepted or its author's session has ended.
+// Sync is Flush that fails if anything is lost. A client without a mount reports each loss once, and
+// may then destroy older files again. On a mount, the error lasts until the loss is accepted or its
+// author's session has ended.
 func (c *Client) Sync(ctx context.Context) error {
 	if err := c.Flush(ctx); err != nil {
 		return err
 	}
-	return c.env.Losses.Vouch(owner(), true)
+	return c.vouchToOwner()
+}
+
+func (c *Client) vouchToOwner() error {
+	asker := owner()
+	o := c.env.Begin(nil)
+	asker.Alone = c.mounted() == nil && c.env.State == nil
+	o.End()
+	return c.env.Losses.Vouch(asker, true)
 }
 
 // SyncSession is Sync for one session of the user who runs the client. Other users' losses are no error.

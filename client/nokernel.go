@@ -46,6 +46,7 @@ func (noKernel) Getattr(_ *op.Op, in *inode.Inode) (Attr, error)                
 func (noKernel) WriteFailed(*op.Op, *inode.Inode, extent.Range)                 {}
 func (noKernel) BeforeFsync(*op.Op, *inode.Inode) error                         { return nil }
 func (noKernel) AfterLock(*op.Op, *inode.Inode) error                           { return nil }
+func (noKernel) WriteBackStores(*op.Op, *inode.Inode) error                     { return nil }
 func (noKernel) WriteBackMappings(*op.Op) error                                 { return nil }
 func (noKernel) BeforeUnlock(*op.Op) error                                      { return nil }
 

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -152,4 +153,16 @@ func checkLibraryKeys(t *testing.T, c *harness.Cluster, mnt string) {
 		must(t, err)
 		expectError(t, flag, fsys.WriteFile("home/f", nil, 0), want)
 	}
+}
+
+func TestLibraryReportsALossOnce(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--dirty-expire", "1m"))
+	fsys := connectLibrary(t, capstanfs.Options{Conf: c.Conf()})
+	data := make([]byte, 1<<16)
+	must(t, errors.Join(fsys.WriteFile("original", data, 0o644), fsys.Sync(t.Context()), fsys.WriteFile("copy", data, 0o644)))
+	c.Must("blocklist", "add", regexp.MustCompile(`client\.\S+`).FindString(c.Must("sessions")))
+	testkit.Await(t, "the loss", func() bool { info, err := fsys.Stat("copy"); return err != nil || info.Size() == 0 })
+	expectError(t, "a deletion before the report", fsys.Remove("original"), syscall.EIO)
+	expectError(t, "the first sync", fsys.Sync(t.Context()), syscall.EIO)
+	must(t, errors.Join(fsys.WriteFile("copy", data, 0o644), fsys.Sync(t.Context()), fsys.Remove("original")))
 }

@@ -154,3 +154,12 @@ func TestReleasedSuccessorReportsALoss(t *testing.T) {
 	s.takeOver(t)
 	shell("sync copy", ioError)
 }
+
+func TestALostFileIsListedWhereItWasMoved(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
+	shell := startInterpreter(t, s.mnt, "bash")
+	shell("mkdir tmp done && seq 9999 >warm && sync -f . && cat warm >tmp/result && mv tmp/result done/", "ok")
+	s.crash(t)
+	saysEventually(t, c, []string{s.mnt + "/done/result"}, "lost", s.mnt)
+}

@@ -27,7 +27,7 @@ print(flush=True), input()
 func startMappedCopier(t *testing.T, dir string) (shell func(line, want string), step string) {
 	harness.Need(t, "python3")
 	shell = startInterpreter(t, dir, "setsid", "env", "PROGRAM="+mappedCopier, "bash")
-	shell(`seq 999 >original && sync original && coproc python3 -c "$PROGRAM"`, "ok")
+	shell(`seq 99999 >original && sync original && coproc python3 -c "$PROGRAM"`, "ok")
 	shell(`read -u "${COPROC[0]}"`, "ok")
 	return shell, `echo >&"${COPROC[1]}" && { read -u "${COPROC[0]}" || wait; }`
 }
@@ -44,22 +44,45 @@ func TestLostStoresStopTheShellAboveTheirProgram(t *testing.T) {
 	shell("rm original", ioError)
 }
 
-// The mount has not seen the stores when it returns, and will refuse them because the lock is lost.
+// The mount has not seen the stores when it returns. It will refuse them if the lock is lost, and the kernel
+// drops them if another host has emptied the file.
 func TestReturnKeepsTheOriginalOfAMappedCopy(t *testing.T) {
-	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
-	host, other := c.NewHost(t), c.Mount()
-	mnt := host.Mount("--dirty-expire", "1m")
-	must(t, os.Mkdir(mnt+"/job", 0o755))
-	shell, step := startMappedCopier(t, mnt+"/job")
-	shell(`touch warm && rm warm && sync -f . && cat original >/dev/null`, "ok")
-	shell(step, "ok")
+	for name, conflict := range map[string]func(t *testing.T, dir string) error{
+		"lock": func(t *testing.T, dir string) error {
+			return unix.Flock(int(openWith(t, dir+"/lock", "").Fd()), unix.LOCK_EX)
+		},
+		"truncate": func(_ *testing.T, dir string) error { return os.Truncate(dir+"/copy", 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
+			host, other := c.NewHost(t), c.Mount()
+			mnt := host.Mount("--dirty-expire", "1m")
+			must(t, os.Mkdir(mnt+"/job", 0o755))
+			shell, step := startMappedCopier(t, mnt+"/job")
+			shell(`touch warm && rm warm && sync -f . && cat original >/dev/null`, "ok")
+			shell(step, "ok")
 
-	host.Cut()
-	shell("setsid --wait timeout -s KILL 30 rm original", "ok") // by a program without a lock
-	rival := openWith(t, other+"/job/lock", "")
-	must(t, unix.Flock(int(rival.Fd()), unix.LOCK_EX))
-	host.Heal()
-	saysEventually(t, c, []string{mnt + "/job/lock"}, "lost", mnt)
+			host.Cut()
+			shell("setsid --wait timeout -s KILL 30 rm original", "ok") // by a program without a lock
+			must(t, conflict(t, other+"/job"))
+			host.Heal()
+			saysEventually(t, c, []string{mnt + "/job/original"}, "lost", mnt)
+			shell(step, "ok")
+			expectPrefix(t, other+"/job/original", "1\n2\n")
+		})
+	}
+}
+
+func TestReplacementWaitsForTheStoresToAMapping(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("--dirty-expire", "1m")}
+	shell, step := startMappedCopier(t, s.mnt)
 	shell(step, "ok")
-	expectPrefix(t, other+"/job/original", "1\n2\n")
+	before := writeStats(t, s.mnt)
+	shell("mv copy original", "ok")
+	replaced := writeStats(t, s.mnt)
+	shell("sync -f .", "ok")
+	if synced := writeStats(t, s.mnt); replaced.Flights == before.Flights || synced.Flights != replaced.Flights {
+		t.Errorf("%d writes precede the rename, %d its end, and %d the end of a sync", before.Flights, replaced.Flights, synced.Flights)
+	}
 }

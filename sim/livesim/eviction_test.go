@@ -219,8 +219,8 @@ func TestAsynchronousChangesAreReplayedUnlessTheirFilesWereUsed(t *testing.T) {
 		o.evict()
 		o.must(errors.Join(o.peer.writeFile("d/c", []byte("peer")), o.peer.writeFile("d/d", []byte("peer")),
 			o.peer.writeFile("d/taken", []byte("peer"))))
-		o.comeBack("unlink /d/c", "rename /d/tmp", "create /d/taken", "data /d/taken")
-		for name, want := range map[string][]byte{"new": large("new"), "sub/f": []byte("f"), "a": []byte("new a"), "b": nil,
+		o.comeBack("unlink /d/b", "unlink /d/c", "rename /d/tmp", "create /d/taken", "data /d/taken")
+		for name, want := range map[string][]byte{"new": large("new"), "sub/f": []byte("f"), "a": []byte("new a"), "b": []byte("old"),
 			"c": []byte("peer"), "d": []byte("peer"), "tmp": []byte("new d"), "taken": []byte("peer")} {
 			o.peer.expect("d/"+name, want)
 			o.away.expect("d/"+name, want)

@@ -72,9 +72,9 @@ func claimsFollow(o outage, late bool, then func(outage)) {
 	o.must(errors.Join(o.peer.writeFile("d/changed", []byte("peer")), o.peer.writeFile("d/c", []byte("peer")),
 		taken.flock(wire.LockRead, false), taken.flock(wire.LockUnlock, false), shared.flock(wire.LockRead, false), o.peer.sync()))
 	then(o)
-	o.comeBack("data /d/changed", "locks /d/taken", "unlink /d/c")
+	o.comeBack("data /d/changed", "locks /d/taken", "unlink /d/b", "unlink /d/c")
 	for name, want := range map[string][]byte{"kept": large("kept"), "changed": []byte("peer"), "a": []byte("new a"),
-		"b": nil, "c": []byte("peer")} {
+		"b": []byte("old"), "c": []byte("peer")} {
 		o.peer.expect("d/"+name, want)
 	}
 	if err := o.mustOpen(o.peer, "d/locked").flock(wire.LockRead, false); !errors.Is(err, syscall.EAGAIN) {

@@ -261,11 +261,31 @@ func (a *absentee) contentsAt(u *user) map[string]string {
 	return contents
 }
 
+// dropWithheldDeletions takes the listed ones out of the calls: "Earlier deletions are withheld too, unless
+// their name was used again" (guarantees.md).
+func (a *absentee) dropWithheldDeletions() {
+	for _, l := range a.away.Losses().Losses {
+		if l.What != "unlink" || l.FailsSync {
+			continue
+		}
+		for i, c := range slices.Backward(a.calls) {
+			if "/"+c.name != l.Path && "/"+c.to != l.Path {
+				continue
+			}
+			if c.verb == unlinks {
+				a.calls = slices.Delete(a.calls, i, i+1)
+			}
+			break
+		}
+	}
+}
+
 func (a *absentee) judge() {
 	contents := a.contentsAt(a.peer)
 	if own := a.contentsAt(a.away); !maps.Equal(own, contents) {
 		a.Errorf("the peer reads\n%.60q\nand the returned host\n%.60q", contents, own)
 	}
+	a.dropWithheldDeletions()
 	lengths := a.prefixes(contents)
 	if len(lengths) == 0 {
 		a.Errorf("no prefix gives\n%.60q", contents)

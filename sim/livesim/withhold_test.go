@@ -156,3 +156,54 @@ func TestAnotherRankAppliesNoDeletionOfAnEvictedClient(t *testing.T) {
 		o.expectLosses([]string{"data /contested", "unlink /far/d/a"})
 	})
 }
+
+// As in `{ rm a; gzip >out/a.gz; } <a`, the deletion precedes the copy.
+func TestReturnWithholdsADeletionThatPrecedesTheLostCopy(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		lostCopy := o.cutOffFirst()
+		o.must(errors.Join(o.away.remove("d/a"), o.away.remove("d/b"), o.away.writeFile("d/b", []byte("new")),
+			o.away.writeFile("d/temporary", nil), o.away.remove("d/temporary")))
+		lostCopy()
+		o.evict()
+		o.comeBack("unlink /d/a")
+		for name, want := range map[string][]byte{"d/a": []byte("old"), "d/b": []byte("new"), "d/temporary": nil} {
+			o.peer.expect(name, want)
+		}
+	})
+}
+
+func TestFsyncAndReplacementCoverAnotherHostsBuffer(t *testing.T) {
+	for name, cover := range map[string]func(outage, *file) error{
+		"fsync":  func(_ outage, idle *file) error { return idle.fsync() },
+		"rename": func(o outage, _ *file) error { return o.peer.rename("new", "read") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			duringOutage(t, func(o outage) {
+				idle := o.mustOpen(o.peer, "new")
+				time.Sleep(time.Minute)
+				o.must(o.away.writeFile("new", large("new")))
+				o.must(cover(o, idle))
+				o.away.setCut(true)
+				got, err := idle.read()
+				if err != nil || !slices.Equal(got, large("new")) {
+					o.Errorf("without its writer the file has %d bytes: %v", len(got), err)
+				}
+				o.away.setCut(false)
+			})
+		})
+	}
+}
+
+// A worker claims a job by deleting its file. Another host has claimed the same job meanwhile.
+func TestAConflictingDeletionStillEndsItsProgramsPrefix(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		contest := o.cutOffFirst()
+		o.must(errors.Join(o.away.remove("d/a"), o.away.mkdir("d/result")))
+		contest()
+		o.evict()
+		o.must(o.peer.remove("d/a"))
+		o.comeBack("unlink /d/a", "mkdir /d/result")
+	})
+}

@@ -110,6 +110,7 @@ type Nothing struct{}
 func (Nothing) Revoking(*inode.Inode, caps.Bits, bool) bool                    { return false }
 func (Nothing) Invalidate(*op.Op, *inode.Inode, caps.Bits, bool)               {}
 func (Nothing) NoteShared(*inode.Inode)                                        {}
+func (Nothing) WriteBackStores(*op.Op, *inode.Inode) error                     { return nil }
 func (Nothing) VoidAttrs(*op.Op, *inode.Inode)                                 {}
 func (Nothing) Renaming(*op.Op, *request.Call, *inode.Inode, *inode.Inode)     {}
 func (Nothing) NeedsHold(*op.Op, *wire.Request, *inode.Inode, string) bool     { return false }

@@ -2,6 +2,8 @@ package fileio
 
 import (
 	"context"
+	"errors"
+	"syscall"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/dirtystate"
@@ -35,6 +37,9 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle, dataOnly bool) error {
 	if err := h.FsyncError(o); err != nil {
 		return err
 	}
+	if err := f.RecallBuffers(o, in); err != nil {
+		return err
+	}
 	in.Use.Stride.Break()
 	f.Data.FlushInline(in, true)
 	err := f.Data.Settle(o, in)
@@ -64,6 +69,25 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle, dataOnly bool) error {
 		return err
 	}
 	return h.FsyncError(o)
+}
+
+// OthersMayBuffer reports whether another host may have writes of a file in its buffer. Hosts that write
+// a file at the same time, each in its region or lazily, are left to sync their own parts.
+func OthersMayBuffer(in *inode.Inode) bool {
+	return in.IsFile() && !in.Holds(caps.FileWr) && !in.Holds(caps.FileRd) && !in.Holds(caps.FileLazy) &&
+		!in.Knows(wire.MaskFile)
+}
+
+// RecallBuffers waits until other hosts have stored what they had buffered of a file.
+func (f *Files) RecallBuffers(o *op.Op, in *inode.Inode) error {
+	if !OthersMayBuffer(in) {
+		return nil
+	}
+	err := f.Requests.Fetch(o, in, wire.MaskFile)
+	if errors.Is(err, syscall.ESTALE) { // the file is gone for every host
+		return nil
+	}
+	return err
 }
 
 // AnnouncePages makes other hosts drop their pages after a write-back without Fw.

@@ -89,6 +89,14 @@ func (c *Cache) WriteBackMappings(o *op.Op) error {
 	return c.writeBackStores(o, c.mapped.Members(), func(in *inode.Inode) bool { return in.Mapping.MayBeDirty() })
 }
 
+// WriteBackStores is WriteBackMappings for one file.
+func (c *Cache) WriteBackStores(o *op.Op, in *inode.Inode) error {
+	if !in.Mapping.MayBeDirty() {
+		return nil
+	}
+	return c.WriteBack(o, in, extent.Whole)
+}
+
 func (c *Cache) writeBackStores(o *op.Op, files []*inode.Inode, wanted func(*inode.Inode) bool) error {
 	drops := map[*inode.Inode]*staleDrop{}
 	for _, in := range files {

@@ -20,6 +20,7 @@ type Asker struct {
 	author.Author
 	User  uint32 // also where Author has AnyUser
 	Admin bool   // all losses of the mount concern this caller
+	Alone bool   // the caller is the client's only program, so a failed sync has told everybody
 }
 
 // isOwn reports whether a loss is of the caller's user or session. On a volume, where users are not told
@@ -69,9 +70,16 @@ func (l *Ledger) Vouch(a Asker, tell bool) error {
 				r.toldUsers = append(r.toldUsers, a.User)
 			}
 		}
+		if tell && a.Alone {
+			r.FailsSyncs = false
+			r.Stops = false
+		}
 	}
 	if last == nil {
 		return nil
+	}
+	if tell && a.Alone {
+		l.reindex()
 	}
 	return fmt.Errorf("%w (%d in all), the last because %w", ErrUnaccepted, count, last.failure())
 }

@@ -40,6 +40,10 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 	if err == nil && o.Thread && delegation.MakesInode(r.Op) {
 		dir.Dir.Timeouts.Created(name)
 	}
+	if err == nil && dir != newDir {
+		n.saveEntry(o, dir, name)
+		n.saveEntry(o, newDir, newName)
+	}
 	if errors.Is(err, op.ErrInterrupted) {
 		// The kernel goes on with the old names, while the change may still take effect. The rank revokes
 		// nothing from the author of a change, so the names expire now and get no timeout until the reply.
@@ -57,6 +61,12 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 		}
 	}
 	return err
+}
+
+// saveEntry follows a rename. A successor process finds the path of a lost file by its saved parent.
+func (n *Namespace) saveEntry(o *op.Op, dir *inode.Inode, name string) {
+	ino, _ := dir.Believes(name)
+	n.Inodes.Visit(o, ino, (*inode.Inode).Save)
 }
 
 func (n *Namespace) changed(dir *inode.Inode) {
@@ -155,7 +165,8 @@ func (n *Namespace) remove(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 // another. If the client died then, both versions would be gone. ext4 does the same (auto_da_alloc).
 // A rename to a name that seems free does not wait, but is made conditional on that.
 func (n *Namespace) storeBeforeReplace(o *op.Op, from, to *inode.Inode, r *wire.Request, again bool) error {
-	if n.Data.Files.Len() == 0 && !n.Env.Losses.AnyUnreported() {
+	if n.Data.Files.Len() == 0 && !n.Env.Losses.AnyUnreported() && !n.mayHaveUnseenData(o, from, r.Name) &&
+		(r.RenameFlags&wire.RenameExchange == 0 || !n.mayHaveUnseenData(o, to, r.NewName)) {
 		return nil
 	}
 	if r.RenameFlags&wire.RenameExchange != 0 {
@@ -184,6 +195,14 @@ func (n *Namespace) storeBeforeReplace(o *op.Op, from, to *inode.Inode, r *wire.
 	return nil
 }
 
+// mayHaveUnseenData reports whether a mapping or another host may have unstored data of a named file.
+func (n *Namespace) mayHaveUnseenData(o *op.Op, dir *inode.Inode, name string) (may bool) {
+	ino, _ := dir.Believes(name)
+	may = true
+	n.Inodes.Visit(o, ino, func(in *inode.Inode) { may = in.Mapping.MayBeDirty() || fileio.OthersMayBuffer(in) })
+	return may
+}
+
 // storeNamed waits until no change that follows can become durable before the data of a file.
 func (n *Namespace) storeNamed(o *op.Op, dir *inode.Inode, name string) error {
 	in, err := n.Requests.Resolve(o, dir, name, false)
@@ -191,6 +210,12 @@ func (n *Namespace) storeNamed(o *op.Op, dir *inode.Inode, name string) error {
 		return err
 	}
 	defer in.Unref()
+	if err := n.Kernel.WriteBackStores(o, in); err != nil {
+		return err
+	}
+	if err := n.Files.RecallBuffers(o, in); err != nil {
+		return err
+	}
 	n.Data.FlushInline(in, true) // it precedes the rename in the session and in the journal
 	if err := n.Data.Settle(o, in); err != nil {
 		return err

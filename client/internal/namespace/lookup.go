@@ -29,6 +29,8 @@ type Kernel interface {
 	// Expire makes the kernel forget names, or waits until their timeouts have ended.
 	Expire(o *op.Op, dir *inode.Inode, pass func(name string) bool)
 	VoidAttrs(o *op.Op, in *inode.Inode)
+	// WriteBackStores waits until the client has the stores to the mappings of a file.
+	WriteBackStores(o *op.Op, in *inode.Inode) error
 }
 
 // Namespace is that of one client.

@@ -31,7 +31,7 @@ type lossyReturn struct {
 // Reclaimed ends a reclaim, and takes over its cuts. It needs an exclusive operation.
 func (e *Env) Reclaimed(cuts author.Cuts, lostChanges bool) {
 	e.reclaims++
-	if len(cuts) == 0 {
+	if len(cuts) == 0 && !lostChanges {
 		return
 	}
 	e.lossy = lossyReturn{reclaims: e.reclaims, cuts: cuts}

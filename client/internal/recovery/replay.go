@@ -32,9 +32,10 @@ func (r *reclaim) replay(o *op.Op) {
 	files := slices.Collect(maps.Values(r.files))
 	existing := slices.DeleteFunc(slices.Clone(files), func(f *strandedFile) bool { return unborn[f.in.Ino] })
 	r.eachFile(o, existing, r.restoreLocks)
-	if r.Env.Holders.AnyMapping(r.search) { // stores have no order, so they may precede every change
-		r.firstLoss = 1
+	if r.Env.Holders.AnyMapping(r.search) {
+		r.protectFrom(beforeAll)
 	}
+	r.eachFile(o, existing, r.checkStores)
 	for _, x := range r.releases {
 		if !unborn[x.ino] {
 			r.checkRelease(o, x, steps)
@@ -45,6 +46,7 @@ func (r *reclaim) replay(o *op.Op) {
 	}
 	var due []*strandedFile
 	births := r.births()
+	last := newLastDeletions(steps, births)
 	for _, s := range steps {
 		// Data goes back in parallel, and at the latest before a request that could destroy its source.
 		if s.change != nil && !delegation.MakesInode(s.change.call.Req.Op) {
@@ -60,6 +62,7 @@ func (r *reclaim) replay(o *op.Op) {
 			r.loseChange(s.change)
 		case s.change != nil && r.mustWithhold(s.change, births):
 			r.withhold(s.change)
+		case s.change != nil && r.postponeDeletion(o, last, s):
 		case s.change != nil:
 			r.replayChange(o, s.change)
 		case s.run == s.file.due && !r.covers(s.file.runs[s.run]):
@@ -70,6 +73,7 @@ func (r *reclaim) replay(o *op.Op) {
 		}
 	}
 	r.eachFile(o, files, r.restore)
+	r.finishDeletions(o, last)
 }
 
 func (r *reclaim) steps() (steps []step) {
@@ -170,9 +174,7 @@ func (r *reclaim) covers(run author.Run) bool {
 
 // cut gives up a program's changes from a point on.
 func (r *reclaim) cut(by author.Author, at author.Order) {
-	if r.firstLoss == 0 || at < r.firstLoss {
-		r.firstLoss = at
-	}
+	r.protectFrom(at)
 	if r.cuts.Add(r.processes, by, at) {
 		r.spreadDue = true
 	}

@@ -39,6 +39,7 @@ type strandedFile struct {
 	unstored    bool // data or set are still to be written back, or a write was in flight
 	recoverable bool // no loss is to be reported: the rank finds the size in the objects
 	baseless    bool // a mapping has pages that may be written back only if nobody else has changed the file
+	mapped      bool // the kernel may have stores to a mapping that the client has not seen
 	unlinked    bool // it is open without a name, and needs a cap to stay
 	unlocked    bool // the rank has yet to grant the file's locks again
 	lost        bool
@@ -52,7 +53,7 @@ func (r *reclaim) strand(in *inode.Inode) {
 	baseless := in.Mapping.HasBaseless() && !in.Mapping.Lost()
 	f, changed := r.files[in], unstored || baseless || in.Dirty.Flushes() > 0
 	switch {
-	case f == nil && !changed && !unlinked && in.Locks.Empty():
+	case f == nil && !changed && !unlinked && !in.Mapping.MayBeDirty() && in.Locks.Empty():
 		return
 	case f == nil:
 		f = &strandedFile{in: in, path: in.Path(), deleted: in.Attr.Nlink == 0 && !in.Used()}
@@ -76,6 +77,7 @@ func (r *reclaim) strand(in *inode.Inode) {
 		r.Data.Drop(in)
 	}
 	f.due, f.restored = 0, 0
+	f.mapped = in.Mapping.MayBeDirty()
 	f.unlinked = unlinked
 	f.unlocked = !in.Locks.Empty()
 }
@@ -132,6 +134,11 @@ func (r *reclaim) refresh(o *op.Op, f *strandedFile) error {
 	err := r.ask(o, f.rank, r.newCall(&wire.Request{Op: wire.OpGetattr, Ino: in.Ino, Mask: inode.StatMask}, nil))
 	f.deleted = f.deleted || (errors.Is(err, syscall.ESTALE) || err == nil && in.Attr.Nlink == 0) && !in.Used()
 	return err
+}
+
+// deletedByOthers follows a refresh.
+func (f *strandedFile) deletedByOthers() bool {
+	return f.attr.Nlink > 0 && f.in.Attr.Nlink == 0 && !f.discarded
 }
 
 // claim asks for the right to write, which the rank refuses if another client has changed the file.

@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/wire"
@@ -11,6 +12,9 @@ import (
 // A lost change may be the only copy of a file, and any program may have relied on it: a script may leave the
 // copying to sudo, to another session or to a worker. So after the first lost change, a reclaim withholds every
 // deletion, truncation and replacement of an older file.
+
+// beforeAll is the order of a change that may precede every other.
+const beforeAll author.Order = 1
 
 var errWithheld = fmt.Errorf("%w: an earlier change is lost, so the older file was kept", op.ErrLost)
 
@@ -42,6 +46,28 @@ func (ch *strandedChange) resizes() bool {
 	return ch.call.Req.Op == wire.OpSetattr && ch.call.Req.Set&wire.SetSize != 0
 }
 
+// protectFrom withholds the destructions that follow a point, because a copy that was made then may be gone.
+func (r *reclaim) protectFrom(at author.Order) {
+	if r.firstLoss == 0 || at < r.firstLoss {
+		r.firstLoss = at
+	}
+}
+
+// checkStores protects the originals of what a mapping may hold. Stores have no order, so they may precede
+// every change. They are merged with other hosts' writes, unless their pages have no base or were cut off.
+func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
+	if !f.mapped {
+		return
+	}
+	err := r.refresh(o, f)
+	if err == nil && (f.baseless || f.in.TruncSeq != f.truncSeq) {
+		err = r.claim(o, f, nil)
+	}
+	if (err != nil && !f.discarded || f.deletedByOthers()) && !r.over() {
+		r.protectFrom(beforeAll)
+	}
+}
+
 // mustWithhold reports whether a change may destroy the original of something that is lost.
 func (r *reclaim) mustWithhold(ch *strandedChange, births map[wire.Ino]*strandedChange) bool {
 	if ch.resizes() && r.lostSizes[ch.victim()] { // it would cut the file that has stayed
@@ -59,7 +85,7 @@ func (r *reclaim) mustWithhold(ch *strandedChange, births map[wire.Ino]*stranded
 
 // onlyDeletes reports whether nothing is missing if the change is withheld, and a name merely comes back.
 func (ch *strandedChange) onlyDeletes() bool {
-	return ch.call.Req.Op == wire.OpUnlink || ch.call.Req.Op == wire.OpRmdir
+	return delegation.Deletes(ch.call.Req.Op)
 }
 
 // withhold gives up a change. After a deletion, only a later change that needs the name is refused. After a

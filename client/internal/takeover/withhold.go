@@ -1,8 +1,6 @@
 package takeover
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,50 +32,27 @@ func (r *Resumption) hasLostData() bool {
 	return false
 }
 
-func deletes(code wire.Op) bool { return code == wire.OpUnlink || code == wire.OpRmdir }
-
 // deletionsToWithhold selects among the inherited messages, which are in the order of each rank.
 func deletionsToWithhold(messages []mountstate.Message) map[requestID]bool {
-	optional := optionalDeletions(messages)
+	var requests []*wire.Request
+	ids := map[*wire.Request]requestID{}
+	for _, m := range messages {
+		if req, isRequest := m.Body.(*wire.Request); isRequest {
+			requests = append(requests, req)
+			ids[req] = requestID{m.Rank, m.Tid}
+		}
+	}
+	optional := delegation.OptionalDeletions(requests)
 	withheld := map[requestID]bool{}
 	made, notEmpty := map[wire.Ino]bool{}, map[wire.Ino]bool{}
-	for _, m := range messages {
-		req, isRequest := m.Body.(*wire.Request)
-		switch id := (requestID{m.Rank, m.Tid}); {
-		case !isRequest:
+	for _, req := range requests {
+		switch {
 		case delegation.MakesInode(req.Op):
 			made[req.GivenIno] = true
-		case optional[id] && (req.Op == wire.OpUnlink && !made[req.GivenIno] || notEmpty[req.GivenIno]):
-			withheld[id] = true
+		case optional[req] && (req.Op == wire.OpUnlink && !made[req.GivenIno] || notEmpty[req.GivenIno]):
+			withheld[ids[req]] = true
 			notEmpty[req.Ino] = true
 		}
 	}
 	return withheld
-}
-
-// optionalDeletions returns the deletions that no later change needs.
-func optionalDeletions(messages []mountstate.Message) map[requestID]bool {
-	type entry struct {
-		dir  wire.Ino
-		name string
-	}
-	optional := map[requestID]bool{}
-	usedAgain, mustBeEmpty := map[entry]bool{}, map[wire.Ino]bool{}
-	for _, m := range slices.Backward(messages) {
-		req, isRequest := m.Body.(*wire.Request)
-		if !isRequest {
-			continue
-		}
-		name := entry{req.Ino, req.Name}
-		switch {
-		case !deletes(req.Op):
-			usedAgain[name] = true
-			usedAgain[entry{req.NewDir, req.NewName}] = true
-		case usedAgain[name] || mustBeEmpty[req.Ino]:
-			mustBeEmpty[req.GivenIno] = true
-		default:
-			optional[requestID{m.Rank, m.Tid}] = true
-		}
-	}
-	return optional
 }
