@@ -108,6 +108,7 @@ func tryFullMigration(t *testing.T, pool site.Pool) {
 	const files = 48 // of 1 MiB
 	c := newCampaign(t, site.Replicas, site.Options{Disks: true, OSDDisks: 1 + pool.ShardOSDs(), OSDSize: "128MiB"})
 	defer c.ExplainFailure()
+	c.Admin.Must("capstan config set balance_every 0") // it would make room on the fullest disk
 	c.DivideClasses()
 	class := "hdd"
 	if pool.OtherClass {
