@@ -152,6 +152,7 @@ func (c *campaign) fillHardDisks(pct uint64) {
 	}
 	for n, usedBefore := 0, uint64(0); ; n++ {
 		var roomMiB, used uint64
+		changedAt := time.Now()
 		c.AwaitStatus("a report of the new usage", func(s health.Status) bool {
 			last := used
 			roomMiB, used = 1<<20, 0
@@ -160,8 +161,10 @@ func (c *campaign) fillHardDisks(pct uint64) {
 					roomMiB, used = min(roomMiB, (limit-min(o.Used, limit))>>20), used+o.Used>>20
 				}
 			}
-			time.Sleep(2 * time.Second) // each OSD reports once a second
-			return used >= usedBefore && used == last
+			if used != last {
+				changedAt = time.Now()
+			}
+			return used >= usedBefore && time.Since(changedAt) > 2*time.Second // each OSD reports once a second
 		})
 		if roomMiB < 3 {
 			return
