@@ -93,6 +93,18 @@ func TestAnOlderDiskIsReportedAlthoughItStartsAfterItsDrop(t *testing.T) {
 	}
 }
 
+func TestALearnerWhoseLogHasBegunAnewIsNotReported(t *testing.T) {
+	w := afterPowerCut(t, 2, 2)
+	w.frozen[2] = true
+	w.configure(2, []wire.OSDID{0, 1, 2})
+	w.configure(3, []wire.OSDID{0, 1}, 2) // any primary may have reset its log here
+	w.frozen[2] = false
+	w.configure(4, []wire.OSDID{0, 1}, 2)
+	if got := w.osds[2].Stats().Forgotten; got != 0 {
+		t.Errorf("%d PGs are reported as forgotten", got)
+	}
+}
+
 // A write in flight at a power cut must not shrink the in-sync set to the one OSD that has it.
 func TestAnEntryThatTwoMembersLackIsCut(t *testing.T) {
 	w := afterPowerCut(t, 1, 0, 1)

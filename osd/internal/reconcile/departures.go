@@ -20,7 +20,9 @@ type departure struct {
 // it was dropped would otherwise look like one that has only been away. The notes are not stored, and decide
 // only whether health names that disk.
 func (s *Standing) NoteDepartures(next clustermap.PGConfig) {
-	s.departures = slices.DeleteFunc(s.departures, func(d departure) bool { return next.Has(d.member) })
+	// The log of a learner may have begun anew, at the lower committed version of a restarted primary.
+	over := func(d departure) bool { return next.Has(d.member) || s.set.HasLearner(d.member) }
+	s.departures = slices.DeleteFunc(s.departures, over)
 	if !slices.ContainsFunc(s.set.InSync, s.env.IsSelf) {
 		return
 	}
