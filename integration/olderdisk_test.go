@@ -1,0 +1,117 @@
+package integration
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// withOnePG returns a cluster of three OSDs whose file "f" is old.
+func withOnePG(t *testing.T) *harness.Cluster {
+	c := harness.Up(t, harness.Args("--osd-size", "64MiB", "--pg-num-data", "1", "--pg-num-meta", "1"))
+	rewriteF(t, c, "old")
+	return c
+}
+
+func contentOfF(text string) []byte { return bytes.Repeat([]byte(text), 16<<10) }
+
+// rewriteF writes twice, so that the members know the first write to be committed.
+func rewriteF(t *testing.T, c *harness.Cluster, text string) {
+	m := c.Mount()
+	for range 2 {
+		f, err := os.OpenFile(m+"/f", os.O_WRONLY|os.O_CREATE|os.O_SYNC, 0o644)
+		must(t, err)
+		_, err = f.Write(contentOfF(text))
+		must(t, err)
+		must(t, f.Close())
+	}
+	c.Unmount(m)
+}
+
+// startDaemon starts one daemon of a cluster whose others are to stay down. Stop waits for its end.
+func startDaemon(t *testing.T, c *harness.Cluster, name string) (stop func()) {
+	role, id, _ := strings.Cut(name, ".")
+	args := []string{role, "--conf", c.Conf(), "--data", filepath.Join(c.Dir, name)}
+	if role == "osd" {
+		args = append(args, "--id", id)
+	}
+	cmd := exec.Command(harness.Binary(t), args...)
+	must(t, cmd.Start())
+	stop = sync.OnceFunc(func() {
+		must(t, cmd.Process.Signal(syscall.SIGTERM))
+		must(t, cmd.Wait())
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+func stopAll(stops ...func()) {
+	for _, stop := range stops {
+		stop()
+	}
+}
+
+func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
+	c := withOnePG(t)
+	c.Kill("osd.2")
+	rewriteF(t, c, "old")
+	image, pid := t.TempDir()+"/image", c.Proc("osd.0").PID
+	must(t, syscall.Kill(pid, syscall.SIGSTOP))
+	sh(t, c.Dir, `cp -a osd.0 "$1"`, image)
+	must(t, syscall.Kill(pid, syscall.SIGCONT))
+	rewriteF(t, c, "new")
+	c.Kill("mds.a", "osd.0", "osd.1")
+	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
+
+	older, oldest := startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.2")
+	saysEventually(t, c, []string{"2 PGs have gone on with a restarted OSD alone, and osd.1 may have"}, "status")
+	refuses(t, c, []string{"newest copy of 2 PGs", "--force"}, "osd", "rm", "1")
+
+	newer := startDaemon(t, c, "osd.1")
+	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.1 --yes`"}, 2), "status")
+	c.Must("pg", "revive", "all", "osd.1", "--yes")
+	stopAll(older, oldest, newer)
+	c.Start()
+	c.AwaitClean()
+	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))
+	c.Must("damage", "accept", "--all")
+}
+
+func TestARestoreContinuesFromTheOSDThatRefusesTheMap(t *testing.T) {
+	c := withOnePG(t)
+	images, backup := t.TempDir(), t.TempDir()+"/backup"
+	c.Stop()
+	sh(t, c.Dir, `cp -a mon.a osd.0 osd.1 "$1"`, images)
+	c.Start()
+	c.Must("pool", "create", "extra", "size=3", "pg_num=1")
+	rewriteF(t, c, "new")
+	c.Stop()
+	sh(t, c.Dir, `rm -r mon.a osd.0 osd.1; mv "$1"/* .`, images)
+
+	monitor := startDaemon(t, c, "mon.a")
+	for range 6 { // the epochs of this monitor overtake those that osd.2 has seen
+		stop := startDaemon(t, c, "osd.0")
+		saysEventually(t, c, []string{"osd.0    up"}, "status")
+		stop()
+	}
+	first, second := startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.1")
+	refuses(t, c, []string{"mon restore"}, "osd", "--id", "2", "--data", filepath.Join(c.Dir, "osd.2"))
+	saysEventually(t, c, []string{"osd.2 has seen changes that the monitors have forgotten"}, "pg", "ls")
+	refuses(t, c, []string{"OSD_REFUSES_MAP", "keep its disk"}, "health")
+
+	c.Must("mon", "backup", backup)
+	stopAll(first, second, monitor)
+	must(t, os.RemoveAll(filepath.Join(c.Dir, "mon.a")))
+	c.Must("mon", "restore", backup, "--data", filepath.Join(c.Dir, "mon.a"))
+	c.Start()
+	c.AwaitClean()
+	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))
+}
