@@ -35,6 +35,14 @@ func (w *World) scrubPeriod() int64 {
 	return second / 2
 }
 
+// announcePeriod is 0 in runs with a seeded bug, which play as an earlier release.
+func (w *World) announcePeriod() int64 {
+	if w.current() {
+		return second
+	}
+	return 0
+}
+
 // checkScrubs fails the run if such a scrub finds anything.
 func (n *node) checkScrubs(ev *osd.Event) {
 	if m, ok := ev.Msg.(*wire.ScrubMap); ok && n.w.scrubPeriod() > 0 && n.w.coded == nil {

@@ -61,7 +61,7 @@ func (w *World) chaos() {
 		w.crashFor(n, w.away())
 	case bPower:
 		for _, x := range w.nodes {
-			w.crashFor(x, w.between(100*ms, 6*second))
+			w.crashFor(x, w.between(100*ms, 6*second)+w.lateness())
 		}
 	case bDisk:
 		// The monitors hear of it when they miss the OSD, or from its next life.
@@ -354,6 +354,7 @@ func (w *World) heal() {
 	w.log("the faults are over")
 	w.healed, w.loss = true, 0
 	clear(w.cut)
+	clear(w.queued)
 	if w.mon.leader == nil {
 		w.mon.elect(false)
 	}

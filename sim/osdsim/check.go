@@ -66,8 +66,9 @@ func (w *World) mustHave(m *clustermap.OSDMap) {
 			}
 			intact = true
 			l := w.logOf(n.store, pg)
-			mayLack := n.forgot && len(m.PGs[pg].InSync) > 1 // the others must have it, and final compares them
-			if !mayLack && l.Tail.Less(v) && !slices.ContainsFunc(l.Recs, func(r osd.LogRec) bool { return r.Version == v }) {
+			// The others must have it, and final compares them. A fork must be found and given up (late.go).
+			mayLack := n.forgot && len(m.PGs[pg].InSync) > 1 || w.outage.forked[pg]
+			if !mayLack && !w.hasCommitted(n, pg) {
 				w.fail("I1: pg %v: osd.%d is in S of interval %d and lacks %v, which was committed (log %v +%d)", pg, mb.ID, m.PGs[pg].Interval, v, l.Tail, len(l.Recs))
 			}
 		}
@@ -78,6 +79,12 @@ func (w *World) mustHave(m *clustermap.OSDMap) {
 			w.lost = true
 		}
 	}
+}
+
+// hasCommitted reports whether an OSD's log has the newest committed version of a PG, or has trimmed it.
+func (w *World) hasCommitted(n *node, pg wire.PGID) bool {
+	l, v := w.logOf(n.store, pg), w.watch[pg]
+	return !l.Tail.Less(v) || slices.ContainsFunc(l.Recs, func(r osd.LogRec) bool { return r.Version == v })
 }
 
 // heir is an OSD outside S that has a whole copy with everything that was ever committed. With
@@ -158,7 +165,7 @@ func (w *World) unsettled() string {
 		}
 	}
 	for pg, cfg := range w.mon.M.PGs {
-		if len(cfg.InSync) != min(w.replicas, len(w.nodes)) || cfg.Primary == wire.NoOSD {
+		if len(cfg.InSync) != min(w.mon.M.Pools[pg.Pool].Size, len(w.nodes)) || cfg.Primary == wire.NoOSD {
 			return fmt.Sprintf("pg %v: S is %v, primary %d", pg, members(cfg.InSync), cfg.Primary)
 		}
 		for _, mb := range cfg.InSync { // a disk was lost a moment ago, and no map says so yet

@@ -53,7 +53,7 @@ func (w *World) leanCoded() {
 func (w *World) addCodedPool() {
 	profiles := []clustermap.Coding{{K: 2, M: 1}, {K: 2, M: 2}, {K: 3, M: 2}, {K: 4, M: 2}}
 	profiles = slices.DeleteFunc(profiles, func(c clustermap.Coding) bool { return c.K+c.M >= w.osds })
-	p := &codedPool{w: w, id: w.mon.M.LastGone + 1, profile: profiles[w.fate.IntN(len(profiles))],
+	p := &codedPool{w: w, id: w.mon.M.LastGone + 1, profile: w.opt.Pool.profile(profiles[w.fate.IntN(len(profiles))]),
 		logged: map[objectVersion]*blockMap{}, current: map[string]committedMap{}, contents: map[shardOf][]byte{},
 		seen: map[string]bool{}, deleted: map[string]bool{}}
 	p.profile.Domain = crush.Host

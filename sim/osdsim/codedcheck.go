@@ -302,6 +302,9 @@ func (p *codedPool) unsettled() string {
 // committed passes on an entry that this OSD has committed. Each part of a split PG has the whole log, and
 // commits or cuts its uncommitted end by itself. Only the part that has the object decides about its map.
 func (n *node) committed(pg wire.PGID, h *wire.LogEntry) {
+	if n.w.outage.forked[pg] {
+		return
+	}
 	n.w.committed(pg, h)
 	now := n.w.mon.M.PGOf(wire.ObjectID{Pool: pg.Pool, Name: h.Object})
 	if pgNum := osd.DividedFor(n.store, pg); pgNum == 0 || clustermap.SplitFrom(now.Num, pgNum) == pg.Num {

@@ -14,6 +14,8 @@
 // fence, what was committed must be in every later S, and when the faults end everything
 // must be answered and replicated.
 //
+// With a ledger, the kind of pool is a dimension (poolkind.go), and late.go brings an older disk back.
+//
 // A failing run prints the line that repeats it. Start at world.go, then plan.go (what a run
 // draws), chaos.go, check.go.
 package osdsim

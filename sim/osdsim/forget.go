@@ -1,6 +1,9 @@
 package osdsim
 
-import "github.com/capstan-fs/capstan/clustermap"
+import (
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd"
+)
 
 // runAndForget plays the faults of the run's class, and then cuts all power. One disk comes back as it
 // was earlier: a moment, as with a lost write cache, or seconds, as from an image.
@@ -14,22 +17,34 @@ func (w *World) runAndForget() {
 		w.runFor(100 * ms)
 	}
 
+	w.powerCut()
+	if n.store.UUID() == image.UUID() && w.isOneOfThree(n) {
+		w.forget(n, image)
+	}
+}
+
+// powerCut ends all OSDs.
+func (w *World) powerCut() {
 	w.blackout = true
 	for _, x := range w.nodes {
 		x.crash()
 	}
 	w.runFor(5 * second) // until the last proposal has reached the monitors
 	w.blackout = false
-	if n.store.UUID() == image.UUID() && w.isOneOfThree(n) {
-		w.log("the disk of osd.%d goes back to an older state", n.id)
-		n.store = image
-		n.forgot = true
-		w.res.Forgot++
-		w.afterFault()
-	}
+}
+
+func (w *World) forget(n *node, image *osd.MemStore) {
+	w.log("the disk of osd.%d goes back to an older state", n.id)
+	w.ledger.goesBack(n, image)
+	n.store = image
+	n.forgot = true
+	w.res.Forgot++
+	w.afterFault()
 }
 
 // isOneOfThree reports whether each PG that has n as a member has two other members with their disks.
+// In a power cut under load, one other member cannot tell the last acknowledged entries from those in
+// flight (R10). late.go has no such limit.
 func (w *World) isOneOfThree(n *node) bool {
 	for _, cfg := range w.mon.M.PGs {
 		others := 0

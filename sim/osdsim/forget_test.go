@@ -2,6 +2,7 @@ package osdsim
 
 import (
 	"cmp"
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/testkit/seeds"
@@ -35,11 +36,17 @@ func TestADiskThatForgetsLosesNothing(t *testing.T) {
 // begins at the options' seed, if they have one.
 func mustCatch(t *testing.T, o Options) {
 	t.Helper()
+	mustCatchAs(t, o, "")
+}
+
+// mustCatchAs is mustCatch for a failure whose text contains found.
+func mustCatchAs(t *testing.T, o Options, found string) {
+	t.Helper()
 	from := cmp.Or(o.Seed, seeds.First(t))
 	for o.Seed = from; o.Seed < from+1000; o.Seed++ {
-		if err := Run(o); err != nil {
+		if err := Run(o); err != nil && strings.Contains(err.Error(), found) {
 			t.Logf("caught by seed %d: %.200v", o.Seed, err)
-			o.Faults = 0
+			o.Faults, o.MonFaults = 0, 0
 			if err := Run(o); err != nil {
 				t.Errorf("seed %d fails without the bug too: %v", o.Seed, err)
 			}

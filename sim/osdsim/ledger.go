@@ -176,6 +176,16 @@ func (l *ledger) writeOff() {
 	}
 }
 
+// goesBack precedes the fault that replaces an OSD's disk with an image. No history has the version at
+// which the image was taken, so its earlier versions of objects repair nothing (R11).
+func (l *ledger) goesBack(n *node, image *osd.MemStore) {
+	for _, p := range l.pieces {
+		if versionIn(image, p.object) != versionIn(n.store, p.object) {
+			p.released[n.id] = true
+		}
+	}
+}
+
 // isCommittedIn is heldBy without two kinds of copies: those of a cut entry, whose bytes a resent write has
 // stored again, and those that have rotted before they were durable.
 func (l *ledger) isCommittedIn(s *osd.MemStore, p *ledgerPiece) bool {

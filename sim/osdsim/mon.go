@@ -19,6 +19,7 @@ const (
 	MonIgnoresInterval                      // M1: a proposal fits any interval
 	MonDropsLast                            // M3: whoever is up goes on with what it happens to have
 	MonDropsTooMany                         // M5: members that are down are dropped however many they are
+	MonKeepsNoFormer                        // R13: no PG is ever marked as unconfirmed
 )
 
 // Mon is the monitors: the real core (mon.State, mon.Leader) with raft as a queue that takes a
@@ -33,15 +34,22 @@ type Mon struct {
 	set    mon.Settings
 	raftAt int64
 	faults MonFault
+
+	reviving bool // the operator's change is being applied, which I7 and M3 do not bind
 }
 
 const leaderTick = 100 * ms
 
+// current reports whether the cluster was made by this release. The others run as after an upgrade,
+// without batches, since seeded faults act on single changes.
+func (w *World) current() bool {
+	return w.opt.Late || w.opt.Seed%4 != 0 && w.opt.Faults == 0 && w.opt.MonFaults == 0
+}
+
 // newMon makes a cluster of one pool whose PGs come to life when size OSDs have booted.
 func newMon(w *World, pgs uint32, size, minSize int) *Mon {
-	// The others run as after an upgrade, without batches. Seeded faults act on single changes.
-	adaptive := w.opt.Seed%4 != 0 && w.opt.Faults == 0 && w.opt.MonFaults == 0
-	s, err := mon.Empty().Apply(&mon.Bootstrap{Cluster: wire.UUID{1}, Size: size, MinSize: minSize, MetaPGs: pgs, DataPGs: 1, Adaptive: adaptive})
+	s, err := mon.Empty().Apply(&mon.Bootstrap{Cluster: wire.UUID{1}, Size: size, MinSize: minSize, MetaPGs: pgs, DataPGs: 1, Adaptive: w.current(),
+		Level7: w.opt.MonFaults&MonKeepsNoFormer == 0})
 	if err != nil {
 		panic(err)
 	}

@@ -277,6 +277,12 @@ func (w *World) drawPlan() {
 		w.strayAfter = 2 * second
 		w.room *= 3 // for the ledger's objects
 	}
+	if w.opt.Late || w.opt.Code && w.opt.Pool != "" {
+		w.osds = roomyOSDs
+	}
+	if w.opt.Late { // mostly, others take the places of the late ones
+		set.OutAfter = []int64{3 * second, 3 * second, 600 * second}[w.fate.IntN(3)]
+	}
 	w.res.Class = c.name
 }
 

@@ -25,6 +25,20 @@ type game struct {
 	told     time.Time
 }
 
+// lateEvery is how many seeds share one run with an older disk and a ledger, which costs as much as several.
+// It has no factor in common with the numbers of classes and of kinds of pools.
+const lateEvery = 23
+
+// seedOptions is the run of a seed in make sim.
+func seedOptions(seed uint64, class string) Options {
+	o := Options{Seed: seed, Queues: seed%3 == 0}
+	if seed%lateEvery == 0 {
+		o = lateOptions(seed, poolKinds[seed%uint64(len(poolKinds))])
+	}
+	o.Class = class
+	return o
+}
+
 // play plays n seeds from from on, all of one class where one is named. Each is a world of its own: who
 // plays it changes nothing.
 func play(t *testing.T, from, n uint64, class string) *game {
@@ -38,8 +52,9 @@ func play(t *testing.T, from, n uint64, class string) *game {
 					return
 				}
 				var r Result
-				err := Run(Options{Seed: s, Result: &r, Class: class})
-				g.note(t, s, &r, err)
+				o := seedOptions(s, class)
+				o.Result = &r
+				g.note(t, s, &r, Run(o))
 			}
 		})
 	}

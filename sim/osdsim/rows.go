@@ -54,7 +54,7 @@ func (x *rowObject) use() {
 		x.readBlock(w.fate.IntN(rowBlocks), again)
 		return
 	}
-	shard, row := w.fate.IntN(len(m.Shards)), w.fate.IntN(rowBlocks/m.K)
+	shard, row := w.fate.IntN(len(m.Shards)), w.fate.IntN(m.rows())
 	n := w.nodes[m.Shards[shard].Holder.ID]
 	w.log("row %d of shard %d of %s rots on osd.%d", row, shard, x.name, n.id)
 	n.store.DamageAt(x.p.shardPG(), m.names(x.name)[shard], uint64(row)*blockBytes, blockBytes)
@@ -87,13 +87,40 @@ func (x *rowObject) readBlock(block int, then func()) {
 	})
 }
 
+// rows is the number of blocks in each shard of a row object.
+func (m *blockMap) rows() int {
+	if m.Frames == nil {
+		return rowBlocks / m.K
+	}
+	_, packed := packedLengths(m.Frames)
+	return (packed + m.K*blockBytes - 1) / (m.K * blockBytes)
+}
+
+// blocksIn lists the object's blocks that need a block of the data shards: that one, or those of each
+// frame that touches it.
+func (m *blockMap) blocksIn(stored int) (blocks []int) {
+	if m.Frames == nil {
+		return []int{stored}
+	}
+	const perFrame = frameBytes / blockBytes
+	lengths, _ := packedLengths(m.Frames)
+	at := 0
+	for frame, n := range lengths {
+		for i := 0; i < perFrame && at < (stored+1)*blockBytes && stored*blockBytes < at+n; i++ {
+			blocks = append(blocks, frame*perFrame+i)
+		}
+		at += n
+	}
+	return blocks
+}
+
 // unreadable lists the data blocks that the shards of the committed map cannot give.
 func (x *rowObject) unreadable() (blocks []int) {
 	m := x.p.current[x.name].blockMap
 	if m == nil {
 		return nil
 	}
-	names, rows := m.names(x.name), rowBlocks/m.K
+	names, rows := m.names(x.name), m.rows()
 	for row := range rows {
 		var bad []int
 		for shard, s := range m.Shards {
@@ -104,7 +131,7 @@ func (x *rowObject) unreadable() (blocks []int) {
 		}
 		for _, shard := range bad {
 			if len(bad) > m.M && shard < m.K {
-				blocks = append(blocks, shard*rows+row)
+				blocks = append(blocks, m.blocksIn(shard*rows+row)...)
 			}
 		}
 	}

@@ -36,7 +36,7 @@ func TestFaultsNeverBreakPromises(t *testing.T) {
 	class := os.Getenv("CAPSTAN_SIM_CLASS")
 	from, n := seeds.First(t), number(t, "CAPSTAN_SIM_SEEDS", def)
 	if n == 1 {
-		o := Options{Seed: from, Class: class}
+		o := seedOptions(from, class)
 		if testing.Verbose() {
 			o.Verbose = t.Logf
 		}
@@ -139,6 +139,8 @@ func (r *Result) add(o *Result) {
 	r.Gone += o.Gone
 	r.Splits += o.Splits
 	r.Revived += o.Revived
+	r.Forgot += o.Forgot
+	r.Outdated += o.Outdated
 	r.Unjudged += o.Unjudged
 	r.ByLog += o.ByLog
 	r.MemberReads += o.MemberReads

@@ -29,9 +29,14 @@ type Options struct {
 	Ledger    bool // single blocks and keys rot on any disk, with two or three replicas (ledger.go)
 	Rows      bool // with Code, so do single blocks of shards (rows.go)
 	Filler    int  // objects of that pool that are written only once
-	Verbose   func(format string, args ...any)
-	Result    *Result   // filled in when not nil
-	Trace     io.Writer // gets all effects and transactions of all OSDs, one line each
+
+	Pool   PoolKind // sets Code, Rows and Compress (poolkind.go)
+	Late   bool     // after the faults, one disk is older and the other members boot late (late.go)
+	Queues bool     // links have long queues (queues.go)
+
+	Verbose func(format string, args ...any)
+	Result  *Result   // filled in when not nil
+	Trace   io.Writer // gets all effects and transactions of all OSDs, one line each
 }
 
 // Result is what a run did.
@@ -47,6 +52,7 @@ type Result struct {
 	Gone, Revived, Splits     int
 	Full                      int // answers of ENOSPC
 	Forgot                    int // disks that went back to an older state
+	Outdated                  int // PGs that went on with such a disk, and were revived
 	Drained                   int // OSDs
 	Removed                   int // pools
 	Parts                     int // of objects that were copied so
@@ -77,7 +83,8 @@ type World struct {
 	mon      *Mon
 	nodes    []*node
 	clients  []*client
-	cut      map[[2]int]bool // messages from a to b are lost; the monitors are number -1
+	cut      map[[2]int]bool  // messages from a to b are lost; the monitors are number -1
+	queued   map[[2]int]int64 // or wait for so long
 	healed   bool
 	blackout bool // no OSD starts
 	err      error
@@ -97,6 +104,7 @@ type World struct {
 	lost   bool                       // a disk loss that nobody can be blamed for
 	res    Result
 	ledger ledger
+	outage outage
 	losses *losses
 	coded  *codedPool // nil without Options.Code
 }
@@ -175,7 +183,7 @@ func (w *World) carry(a, b int, f func()) {
 	if w.cut[[2]int{a, b}] || w.dice(w.loss) {
 		return
 	}
-	w.after(w.delay(), func() {
+	w.after(w.delay()+w.queued[[2]int{a, b}], func() {
 		if !w.cut[[2]int{a, b}] {
 			f()
 		}
@@ -187,7 +195,7 @@ func (w *World) carry(a, b int, f func()) {
 
 // Run plays one seed and returns what went wrong.
 func Run(opt Options) (err error) {
-	w := &World{opt: opt, rng: rand.New(rand.NewPCG(opt.Seed, 7)), fate: rand.New(rand.NewPCG(opt.Seed, 11)), cut: map[[2]int]bool{}, barrier: map[wire.PGID]wire.Epoch{},
+	w := &World{opt: opt.withPool(), queued: map[[2]int]int64{}, rng: rand.New(rand.NewPCG(opt.Seed, 7)), fate: rand.New(rand.NewPCG(opt.Seed, 11)), cut: map[[2]int]bool{}, barrier: map[wire.PGID]wire.Epoch{},
 		versions: map[tidKey]wire.Version{}, fenced: map[versionKey]string{}, rotted: map[rotKey]wire.Version{}, watch: map[wire.PGID]wire.Version{}, born: map[wire.PGID]birth{}}
 	defer func() {
 		if r := recover(); r != nil {
@@ -236,24 +244,25 @@ func Run(opt Options) (err error) {
 	if w.opt.Ledger {
 		w.ledger.start(w)
 	}
+	if w.opt.Queues {
+		w.congest()
+	}
+	if w.opt.Late {
+		w.planOutage()
+	}
 	if w.opt.Forget {
 		w.runAndForget()
 	} else {
 		w.runFor(w.faultTime)
 	}
 	w.heal()
-	for i := 0; i < 240 && w.err == nil && !w.lost && !w.settled(); i++ {
-		if i%10 == 9 {
-			w.operate()
-		}
-		w.runFor(second / 2)
+	w.settle()
+	if w.err == nil && !w.lost {
+		w.outage.play()
 	}
 	if w.lost {
 		w.res.Lost++
 		return w.err
-	}
-	if w.err == nil && !w.settled() {
-		w.fail("L1: not settled two minutes after the last fault: %s\n%s", w.unsettled(), w.states())
 	}
 	if w.err == nil && w.opt.Balance {
 		w.balance()
@@ -265,6 +274,28 @@ func Run(opt Options) (err error) {
 		w.final()
 	}
 	return w.err
+}
+
+// settle runs the world until it is at rest. An operator revives the PGs that are lost.
+func (w *World) settle() {
+	for i := 0; i < 240 && w.err == nil && !w.lost && !w.settled(); i++ {
+		if i%10 == 9 {
+			w.operate()
+		}
+		w.runFor(second / 2)
+	}
+	if w.err == nil && !w.lost && !w.settled() {
+		w.fail("L1: not settled two minutes after the last fault: %s\n%s", w.unsettled(), w.states())
+	}
+}
+
+// runUntil fails with the complaint unless done becomes true within the limit.
+func (w *World) runUntil(complaint string, limit int64, done func() bool) {
+	for end := w.now + limit; w.err == nil && !w.lost && !done(); w.runFor(second / 2) {
+		if w.now > end {
+			w.fail("%s\n%s", complaint, w.states())
+		}
+	}
 }
 
 func (w *World) runFor(d int64) {
@@ -287,12 +318,13 @@ func (w *World) uuid() (u wire.UUID) {
 // mapChanged spreads a new map, to some soon and to some late.
 func (w *World) mapChanged(old, now *clustermap.OSDMap) {
 	w.changes++
-	if err := check(old, now); err != nil {
+	if err := check(old, now); err != nil && !w.mon.reviving {
 		w.fail("%v", err)
 	}
 	w.divided(old, now)
 	w.coded.mapChanged(now)
 	w.ledger.mapChanged(now)
+	w.outage.mapChanged(now)
 	w.mustHave(now)
 	for _, n := range w.nodes {
 		w.sendMap(n)
@@ -344,7 +376,7 @@ func (n *node) start() {
 	n.core = osd.New(osd.Config{ID: n.id, Instance: n.inst, LogKeep: 8 + w.rng.IntN(40), Faults: w.opt.Faults,
 		StrayNs: w.strayAfter, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
 		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes, DirectFromBytes: directBytes,
-		FrameBytes: frameBytes, Logged: w.logged, Committed: n.committed,
+		FrameBytes: frameBytes, AnnounceNs: w.announcePeriod(), Logged: w.logged, Committed: n.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
 			w.after(0, func() {
 				if n.life == life {
@@ -367,7 +399,8 @@ func (n *node) start() {
 			}
 			var m wire.Message = &wire.OSDStats{ID: n.id, Instance: inst, PGs: n.pgStats()}
 			if d := w.mon.M.OSDs[n.id]; d.Instance != inst || !d.Up {
-				m = &wire.OSDBoot{ID: n.id, UUID: uuid, Instance: inst, Host: fmt.Sprintf("host%d", n.id), Weight: n.weight}
+				m = &wire.OSDBoot{ID: n.id, UUID: uuid, Instance: inst, Host: fmt.Sprintf("host%d", n.id), Weight: n.weight,
+					Class: w.opt.Pool.classOf(n.id)}
 			}
 			n.toMon(m)
 			w.sendMap(n)
