@@ -173,7 +173,7 @@ old-cluster: test-binaries build-wrongclock # the guides for servers, on a clust
 
 faults: export CAPSTAN_BIN ?= $(WRONG_CLOCK_BIN)
 faults: faults-binaries build-wrongclock # kills, pauses, partitions, full disks and power loss under checkers; POOL=kinds|all CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters MOUNT=plain|pod|squashed FAULTS=regexp LASTS=seconds RUN=seed
-	$(FAULTS_RUN) '^TestFaults$$/($(RUN))'
+	$(FAULTS_RUN) '^Test(Faults|Returns)$$/($(RUN))'
 
 fault-damage: faults-binaries # each stored structure of a server with each fault of a disk, during a power cut; POOL=kinds|all RUN=plain|encrypted|drain|migration FAULTS=regexp SEED=n
 	$(FAULTS_RUN) '^TestDamage$$/($(RUN))'

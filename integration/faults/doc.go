@@ -92,6 +92,16 @@
 //	make fault-damage POOL=replicas RUN=plain FAULTS='raw/.*/unreadable|older-image'
 //	make fault-damage POOL=all RUN='plain|drain|migration' FAULTS='older-image|late-osds|bad-drain|full-migration'
 //
+// # Returning servers
+//
+// TestReturns, which `make faults` also runs, takes an image of each server whenever one has joined. Each
+// image then returns while the others run, and again after a power cut from which the others boot late.
+// Each server also boots early with its own disks. A host that has seen all three servers must never be
+// served by fewer. The test then follows health's advice, reads all files through a new mount, and scrubs.
+// `POOL` may name the kinds that need one OSD on each server.
+//
+//	make faults FAULTS='return-node1-image1'
+//
 // # Sick servers
 //
 // The kinds `sick-…` leave a server half broken: closed ports, one port, a cut pair, no large packets, a

@@ -73,6 +73,9 @@ func (c cycle) run(n int, f site.Fault) {
 // TestFaults injects each kind of site.Fault in turn, in an order and with victims that the seed decides.
 func TestFaults(t *testing.T) {
 	onRequest(t, "faults")
+	if strings.HasPrefix(os.Getenv("FAULTS"), "return-") {
+		t.Skip("those kinds are in TestReturns")
+	}
 	kinds := absence.Chosen(t, site.Sicknesses, slices.Concat(requeue.Faults, logged.Faults, site.Strains(t))...)
 	t.Run("why", func(t *testing.T) {
 		t.Parallel()

@@ -45,6 +45,9 @@ type Options struct {
 	Founding string // a command for the first server, before the others join
 	Limit    time.Duration
 
+	Program string         // that the servers begin with; "capstan" unless set
+	Grown   func(*Cluster) // is called after each of the first three servers has started
+
 	Encrypted bool      // needs Disks
 	Mounts    MountKind // Plain unless set
 }
@@ -60,6 +63,9 @@ func New(t *testing.T, o Options) *Cluster {
 	}
 	for range 3 {
 		c.AddServer(o)
+		if o.Grown != nil {
+			o.Grown(c)
+		}
 	}
 	c.Admin = c.LAN.Add("admin")
 	c.Admin.Must("mkdir -p var/lib/capstan && cp " + c.Servers[0].Dir + "/var/lib/capstan/capstan.conf $CAPSTAN_CONF")
@@ -91,7 +97,7 @@ func (c *Cluster) Pin(through *Client, dir string, rank int) {
 // AddServer joins and starts a server. AwaitHealthy expects three.
 func (c *Cluster) AddServer(o Options) {
 	node := c.LAN.Add(fmt.Sprint("node", len(c.Servers)+1))
-	s := &Server{Host: Host{node, c.t}, osdSize: cmp.Or(o.OSDSize, "1GiB")}
+	s := &Server{Host: Host{node, c.t}, Program: cmp.Or(o.Program, "capstan"), osdSize: cmp.Or(o.OSDSize, "1GiB")}
 	c.Servers = append(c.Servers, s)
 	if o.Disks {
 		s.disk = newDisk(s.Host, "var", o.Weak)
@@ -114,7 +120,7 @@ func (c *Cluster) AddServer(o Options) {
 		flags += " --osd " + d.dir + "/osd"
 	}
 	if c.join == "" {
-		said := s.Must("capstan init --advertise " + s.IP + dirFlag + flags)
+		said := s.Must(s.Program + " init --advertise " + s.IP + dirFlag + flags)
 		c.join = joinCommand(said)
 	} else {
 		s.Must(c.join + flags)

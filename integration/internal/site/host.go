@@ -89,6 +89,7 @@ func (h Host) AwaitEnd(process string) {
 // Server runs a monitor, OSDs and an MDS under `capstan server`.
 type Server struct {
 	Host
+	Program  string  // "capstan", or the path of a release
 	disk     *disk   // nil: its files are in the test's directory
 	osdDisks []*disk // nil: its one OSD is beside its other files
 	osdSize  string
@@ -102,7 +103,7 @@ func (s *Server) Start() { s.StartWith("") }
 
 // StartWith is Start with more flags.
 func (s *Server) StartWith(flags string) {
-	s.Must("capstan server --osd-size " + s.osdSize + dirFlag + " " + flags + " &")
+	s.Must(s.Program + " server --osd-size " + s.osdSize + dirFlag + " " + flags + " &")
 }
 
 // Stop sends sig to the supervisor, and waits until the daemons have ended too.
