@@ -23,7 +23,7 @@ func (c *Cluster) TakeImages() {
 func (c *Cluster) AwaitServers(on *Server, count int) {
 	c.t.Helper()
 	AwaitSuccess(c.t, on.Node, fmt.Sprintf(`%s status | tee status.out; grep -q '^mons *%d of %[2]d' status.out &&
-		grep -q '^osds *%[2]d up' status.out && grep -q '^rank.* active' status.out`, on.Program, count))
+		test $(grep -c '^osd[.0-9]* *up' status.out) = %[2]d && grep -q '^rank.* active' status.out`, on.Program, count))
 }
 
 // PutBack gives a stopped server the files that it had when the cluster had so many servers.

@@ -22,9 +22,11 @@ const forkedFile = "store/forked"
 
 var errForked = errors.New("this server has run a second cluster, from an old image")
 
+func (s *server) monStore() string { return s.state.file("mon." + s.state.Name + "/store") }
+
 // forkMark returns the monitor's mark if it has served a second cluster.
 func (s *server) forkMark() *raftstore.StaleMark {
-	mark, err := raftstore.ReadStaleMark(s.state.file("mon." + s.state.Name + "/store"))
+	mark, err := raftstore.ReadStaleMark(s.monStore())
 	if err != nil {
 		s.env.Log.Warn().Err(err).Msg("cannot tell whether this server has run a second cluster")
 	}
@@ -68,6 +70,11 @@ func (s *server) settleFork() error {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w; mark %s: %w", errForked, osdName(d.OSD), err)
 		}
+	}
+	// The mark stays if the monitor has been moved, and must not hit the stores that replace these.
+	mark.OSDs = nil
+	if err := mark.Save(s.monStore()); err != nil {
+		return fmt.Errorf("%w; update the mark of its monitor: %w", errForked, err)
 	}
 	s.forkSettled.Store(true)
 	return nil
