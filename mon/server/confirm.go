@@ -18,6 +18,7 @@ type witnessTransport struct {
 	abstention abstention
 	first      firstElection
 	vetting    *vetting
+	founder    *founderGuard
 
 	mu   sync.Mutex
 	last map[raft.ServerID]witness
@@ -39,7 +40,7 @@ func (t *witnessTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 		return errYielded
 	}
 	w := witness{req.Term, time.Now()}
-	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
+	err := t.founder.send(id, req.Term, func() error { return t.NetworkTransport.AppendEntries(id, to, req, resp) })
 	if err == nil && resp.Term <= w.term {
 		t.record(id, w)
 	}

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -141,7 +139,7 @@ func (d *Daemon) helloAll(addrs []string) map[string]*wire.MonStanding {
 // it. Its entries would otherwise overwrite what that member has committed with others.
 func (d *Daemon) checkRecipient(member string) error {
 	if !d.soleIn(d.Quorum()) {
-		return d.checkOldFounder(member)
+		return nil
 	}
 	in, _ := d.fsm.now().Mon.ByName(nameOf(member)) // without an address the dial fails
 	switch s, err := d.hello(in.Addr); {
@@ -153,24 +151,6 @@ func (d *Daemon) checkRecipient(member string) error {
 		return errStale
 	}
 	return nil
-}
-
-// checkOldFounder keeps a leader's entries from a stale sole voter of an older release. That would take
-// them on top of its own changes, and vote. Only the first monitor is asked, since asking delays a stream.
-func (d *Daemon) checkOldFounder(member string) error {
-	mons := d.fsm.now().Mon.Mons
-	if r := d.raft.Load(); r == nil || r.State() != raft.Leader || len(mons) == 0 || member != mons[0].Name {
-		return nil
-	}
-	if s, err := d.hello(mons[0].Addr); err != nil || s.Voters != nil || !d.outdated(s) {
-		return nil
-	}
-	// An honest follower may be so far behind too, but it does not lead.
-	reply, err := d.ask(mons[0].Addr, &wire.MonCommand{Args: []byte(`["mon","dump"]`)})
-	if _, leads := reply.(*wire.MonCommandReply); err != nil || !leads {
-		return nil
-	}
-	return fmt.Errorf("mon.%s has returned from an old image, and leads a second cluster", member)
 }
 
 var errStale = errors.New("the store of this monitor is stale")
