@@ -52,6 +52,6 @@ func TestEarlyImagesOfAnOlderRelease(t *testing.T) {
 	first.Program = "capstan"
 	first.Start()
 	awaitOutput(t, c.Admin, "capstan health", `MON_DAMAGED .*old copy`)
-	c.FollowAdvice()
+	c.AwaitServers(first, 3)
 	wantFiles(oldClient)
 }
