@@ -95,14 +95,17 @@ func TestARefusalCountsOnlyIfTheMapLacksWhatTheOSDHasSeen(t *testing.T) {
 	refusal := func(interval uint64) *NoteOSD {
 		return &NoteOSD{OSDNote: wire.OSDNote{ID: 2, Refuses: &wire.SeenInMap{PG: pg0, Interval: interval}}}
 	}
-	if w.do(refusal(w.cfg().Interval)); w.s.OSD.Refusers() != nil {
+	w.do(refusal(w.cfg().Interval))
+	if w.s.OSD.Refusers() != nil {
 		t.Fatal("an OSD that has only met a deposed leader stops the cluster")
 	}
-	if w.do(refusal(w.cfg().Interval + 1)); !slices.Equal(w.s.OSD.Refusers(), []wire.OSDID{2}) {
+	w.do(refusal(w.cfg().Interval + 1))
+	if !slices.Equal(w.s.OSD.Refusers(), []wire.OSDID{2}) {
 		t.Fatal("the refusal is not recorded")
 	}
 	w.refuses(EPERM, bootOf(2, 1, 2))
-	if w.do(bootOf(2, 2, 2)); w.s.OSD.Refusers() != nil {
+	w.do(bootOf(2, 2, 2))
+	if w.s.OSD.Refusers() != nil {
 		t.Error("the refusal outlasts the disk")
 	}
 }

@@ -117,7 +117,8 @@ func (p *Primary) ProbeIfLate(q *acting.Peer) {
 func (p *Primary) AnnounceCommitted() {
 	last := p.log.Last()
 	rests := last == p.restingAt && last == p.log.Committed()
-	if p.restingAt = last; !rests || last == (wire.Version{}) {
+	p.restingAt = last
+	if !rests || last == (wire.Version{}) {
 		return
 	}
 	p.log.StoreCommitted()
