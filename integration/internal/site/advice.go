@@ -89,8 +89,8 @@ func (a *administrator) repair(w health.Warning) bool {
 	switch {
 	case w.Code == "OSD_DOWN":
 		return a.replaceIfDamaged(w)
-	case revive != nil:
-		return Shell(a.Admin, revive[1]) == nil
+	case revive != nil && Shell(a.Admin, revive[1]) == nil: // it fails if it leaves a PG out
+		return true
 	case w.Code == "PG_OUTDATED" && osds != nil && strings.Contains(w.Do, "replace the disk with the unwanted copy"):
 		a.ReplaceDisk("osd." + osds[1])
 		return true
