@@ -57,7 +57,9 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	}
 	switch s.Role {
 	case acting.Primary:
-		if !p.awaitsMarkAsIncomplete() {
+		if p.incompleteAndAlone() && (p.awaitsMarkAsIncomplete() || len(p.o.env.Map.Awaited(cfg)) > 0) {
+			p.standing.Forgot() // the copy stays incomplete, so a newer one refills it by copy
+		} else {
 			p.learner.End()
 		}
 		for _, e := range p.log.Uncommitted() {
@@ -78,14 +80,22 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 // incompleteMember reports whether the disk of a member has gone back to a time when the PG was being
 // filled or deleted. Such a member takes no part in the PG, and leaves it (R10).
 func (p *pg) incompleteMember() bool {
+	if p.primary() && p.incompleteAndAlone() {
+		return p.awaitsMarkAsIncomplete()
+	}
 	return !p.learner.Whole() && (p.primary() || p.set.Role == acting.Member)
 }
 
-// awaitsMarkAsIncomplete reports whether such a member has become the last one. Its log says nothing about
-// its objects, so the PG goes on only after a mark by which every former member is newer (R13).
+// incompleteAndAlone reports whether such a member has become the last one.
+func (p *pg) incompleteAndAlone() bool {
+	return !p.learner.Whole() && !p.learner.Salvaged() && len(p.set.InSync) == 1
+}
+
+// awaitsMarkAsIncomplete reports whether the PG lacks the mark that such a last member needs. Its log says
+// nothing about its objects, so by that mark every former member is newer (R13).
 func (p *pg) awaitsMarkAsIncomplete() bool {
 	counts := func(f clustermap.Former) bool { return !f.Covers(wire.Version{}) }
-	return !p.learner.Whole() && !p.learner.Salvaged() && len(p.set.InSync) == 1 && slices.ContainsFunc(p.set.Former, counts)
+	return p.incompleteAndAlone() && slices.ContainsFunc(p.set.Former, counts)
 }
 
 // tryActivate begins to serve once all members are reconciled and the lease that this OSD granted

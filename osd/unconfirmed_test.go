@@ -175,6 +175,9 @@ func TestAnIncompleteLastMemberCountsAsEmpty(t *testing.T) {
 	if s := w.osds[0].Query(w.now)[0]; !slices.Equal(s.NewerOn, []wire.OSDID{2}) || w.serves() {
 		t.Errorf("the whole copy should count as newer; the primary reports %+v", s)
 	}
+	if w.osds[0].pgs[testPG].learner.Whole() {
+		t.Error("the incomplete copy has become whole, so the log alone would refill it")
+	}
 }
 
 func TestMembersOfARestingPGStoreThatItsLastWriteIsCommitted(t *testing.T) {
