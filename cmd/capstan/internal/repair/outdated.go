@@ -57,7 +57,10 @@ func (c *PGCopies) outdatedSkipReason(m *clustermap.OSDMap, osd wire.OSDID) stri
 	awaited := m.Awaited(cfg)
 	i := slices.IndexFunc(awaited, func(f clustermap.Former) bool { return f.Member.ID == osd })
 	unwritten := func(x PGCopy) bool { return x.Role == "primary" && i >= 0 && x.last == awaited[i].Had }
-	if !slices.ContainsFunc(c.Copies, unwritten) {
+	// A disk from before the PG's first write has no copy of it.
+	isMembers := func(x PGCopy) bool { return x.Role == "primary" || x.Role == "member" }
+	membersHaveNothing := i >= 0 && len(c.Silent) == 0 && !slices.ContainsFunc(c.Copies, isMembers)
+	if !membersHaveNothing && !slices.ContainsFunc(c.Copies, unwritten) {
 		return fmt.Sprintf("its members may have writes that osd.%d lacks: see `capstan pg copies %s`", osd, c.PG)
 	}
 	if id, is := m.DownSince(cfg, osd); is {
