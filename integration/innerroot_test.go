@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/shell/mountapi"
 )
 
 func TestCachedRootACLFollowsOtherMounts(t *testing.T) {
@@ -42,9 +41,17 @@ func TestCachedRootACLFollowsOtherMounts(t *testing.T) {
 	}
 }
 
-func TestRootsMountsForAllUsersCacheTheRootACL(t *testing.T) {
-	if !mountapi.ReplacesAtOnce() {
-		t.Skip("it needs root and Linux 6.5")
+// libmount matches a mount with its line in fstab by its root too. Otherwise `mount -a` fails, and systemd
+// takes the mount for a local one.
+func TestMountTableShowsTheRootOfADefaultMount(t *testing.T) {
+	harness.Need(t, "findmnt")
+	mnt := harness.Up(t, oneOSD).Mount("-o", "allow_other")
+	sh(t, "/", `[ "$(findmnt -no FSROOT "$1")" = / ]`, mnt)
+}
+
+func TestCachedRootACLSavesRequests(t *testing.T) {
+	if os.Geteuid() != 0 {
+		harness.Missing(t, "root", "run the test as root")
 	}
 	const stats = 200
 	c := harness.Up(t, oneOSD)
@@ -53,7 +60,7 @@ func TestRootsMountsForAllUsersCacheTheRootACL(t *testing.T) {
 		sh(t, mnt, `touch f; `+asUser+`sh -ec 'for i in $(seq $0); do test -e f; done' $1`, strconv.Itoa(stats))
 		return mountCounter(t, c, mnt, "mount_requests_total", `"GETXATTR"`)
 	}
-	if n := requests("allow_other"); n > stats/4 {
+	if n := requests("allow_other,cache_root_acl"); n > stats/4 {
 		t.Errorf("%d path walks took %d requests for xattrs", stats, n)
 	}
 	t.Logf("with no_cache_root_acl they take %d", requests("allow_other,no_cache_root_acl"))

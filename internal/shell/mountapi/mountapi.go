@@ -12,13 +12,6 @@ const (
 	moveFlags   = unix.MOVE_MOUNT_F_EMPTY_PATH | unix.MOVE_MOUNT_T_SYMLINKS
 )
 
-// ReplacesAtOnce reports whether this process can replace a mount without uncovering its mountpoint.
-func ReplacesAtOnce() bool {
-	// The kernel checks privilege and flags before the descriptors.
-	err := unix.MoveMount(-1, "", -1, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH|moveBeneath)
-	return errors.Is(err, unix.EBADF)
-}
-
 // Replace puts a detached mount in the place of the one at dir.
 func Replace(dir string, detached int) error {
 	err := unix.MoveMount(detached, "", unix.AT_FDCWD, dir, moveFlags|moveBeneath)

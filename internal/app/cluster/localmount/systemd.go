@@ -64,6 +64,7 @@ func PrepareShutdown(ctx context.Context) error {
 	_, err = runProgram(ctx, "systemd-run", "--no-block", "--collect", "--unit="+shutdownUnit, "--remain-after-exit",
 		"--description=Flush Capstan mounts at shutdown", outlivedBy,
 		"--property=Wants=remote-fs-pre.target", "--property=Before=remote-fs-pre.target", "--property=TimeoutStopSec=30min",
+		"--property=IgnoreOnIsolate=yes",
 		fmt.Sprintf("--property=ExecStop=%q %s", strings.TrimSuffix(program, " (deleted)"), ShutdownVerb), findProgram("true"))
 	if isPrepared() { // perhaps by another mount
 		return nil

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/fuse"
-	"github.com/capstan-fs/capstan/internal/shell/mountapi"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -105,10 +104,6 @@ func withDefaults(list string, id *wire.Identity) string {
 	isVolume := id != nil && id.Path != "" && id.Path != "/" && !id.RootSquash
 	if isVolume && undecided("idmap", "noidmap") { // containers need it
 		list += ",idmap"
-	}
-	// systemd or an automounter would take a moment without a mount for its end.
-	if undecided("cache_root_acl", "no_cache_root_acl") && mountapi.ReplacesAtOnce() {
-		list += ",cache_root_acl"
 	}
 	return list
 }
