@@ -202,7 +202,7 @@ case "$*" in
 	name=${2#*@} unit=$units/${2%@*}@.service
 	eval "$(sed -n 's/^Environment=//p' "$unit")"
 	. "etc/default/${2%@*}.$name"
-	eval "$(sed -n "s,^ExecStart=/usr/bin/,,; T; s/%i/$name/; p" "$unit")"
+	eval "$(sed -n "s,^ExecStart=/usr/bin/,,; T; s/%i/$name/g; s, /etc/default/, etc/default/,; p" "$unit")"
 	;;
 *) echo "the test's systemctl does not know: $*" >&2; exit 1 ;;
 esac

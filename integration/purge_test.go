@@ -145,3 +145,33 @@ func TestPurgeCommand(t *testing.T) {
 		t.Errorf("the moved directory has %v, %v", left, err)
 	}
 }
+
+func TestDirectRefusesAPathFromTheWorkingDirectory(t *testing.T) {
+	c := harness.Up(t, oneOSD)
+	mnt := c.Mount()
+	sh(t, mnt, "mkdir -p scratch/home home; touch home/f; sync -f .")
+	for dir, paths := range map[string][]string{mnt + "/scratch": {".", "home"}, t.TempDir(): {".", "./home", "scratch/.."}} {
+		shell := startInterpreter(t, dir, "env", "CAPSTAN_CONF="+c.Conf(), "bash")
+		for _, verb := range []string{"purge --unused 1ms --apply", "migrate --pool data", "audit on", "quota set --files 1"} {
+			for _, path := range paths {
+				shell(programForUsers(t)+" "+verb+" --direct "+path, "begin the path with a slash")
+			}
+		}
+	}
+	says(t, c, []string{"would delete 1 of 1"}, "purge", "--direct", "home", "--unused=1ms")
+}
+
+func TestPurgeLeavesCapstansOwnRecords(t *testing.T) {
+	c := harness.Up(t, harness.Secure())
+	mnt := c.Mount()
+	sh(t, mnt, "mkdir -p data/set .csi/nodes volumes/empty; mkdir -m 700 .s3 .s3/keys; touch .csi/nodes/a .s3/keys/b")
+	c.Must("volume", "adopt", "set", "/data/set", "--ro")
+	c.Must("volume", "create", "claim", "--size", "1G")
+	sh(t, mnt, "touch volumes/claim/old; sync -f .")
+	says(t, c, []string{"deleted 1 of 1 files"}, "purge", "--direct", "/", "--unused=1ms", "--empty-dirs", "--apply")
+	sh(t, mnt, "ls .csi/nodes/a .s3/keys/b volumes/empty volumes/claim; test ! -e volumes/claim/old")
+	says(t, c, []string{"set"}, "volume", "ls")
+	if out, err := c.Run("purge", mnt+"/.s3/keys", "--unused=1ms", "--apply"); err == nil || !strings.Contains(out, "own records") {
+		t.Errorf("a purge among the records: %v: %s", err, out)
+	}
+}

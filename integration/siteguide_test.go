@@ -34,9 +34,11 @@ func TestSiteGuide(t *testing.T) {
 	awaitOutput(t, server, "capstan quota report --direct /scratch", `(?m)^2001 .* 4 `)
 	awaitOutput(t, server, "capstan snap schedules", `1h .*/home`)
 
-	server.Must("echo UNUSED=30 >>etc/default/capstan-purge.scratch && ! systemctl start capstan-purge@scratch")
+	server.Must("sed -i s/UNUSED=.*/UNUSED=30/ etc/default/capstan-purge.scratch && ! systemctl start capstan-purge@scratch")
 	awaitOutput(t, s.host("node2"), "! capstan health", `PURGE_FAILING.*purge scratch: its last run has failed: --unused`)
-	server.Must("echo UNUSED=1ms >>etc/default/capstan-purge.scratch")
+	server.Must("echo UNUSED=1ms >>etc/default/capstan-purge.scratch && ! systemctl start capstan-purge@scratch")
+	awaitOutput(t, s.host("node2"), "! capstan health", `PURGE_FAILING.*line 4: UNUSED would replace the value from line 2`)
+	server.Must("sed -i /UNUSED=30/d etc/default/capstan-purge.scratch")
 	awaitOutput(t, server, "systemctl start capstan-purge@scratch && capstan du --direct /scratch/alice --json", `"files": 0`)
 	awaitOutput(t, server, "systemctl start capstan-purge@scratch && capstan find --direct /scratch | sort | xargs",
 		`(?m)^/scratch /scratch/alice$`)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/audit"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/internal/base/accounts"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
@@ -50,10 +51,15 @@ func withAuditCluster(cmd *cobra.Command, run func(cluster *audit.Cluster, args 
 
 // withAuditTarget completes a command whose argument is a path.
 func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) error) *cobra.Command {
-	direct := cmd.Flags().Bool("direct", false, directHelp)
+	isDirect := cmd.Flags().Bool("direct", false, directHelp)
 	cmd.Args = cobra.ExactArgs(1)
 	return withAuditCluster(cmd, func(cluster *audit.Cluster, args []string) error {
-		target, err := cluster.Resolve(cmd.Context(), args[0], *direct)
+		if *isDirect {
+			if err := direct.CheckPath(args[0]); err != nil {
+				return err
+			}
+		}
+		target, err := cluster.Resolve(cmd.Context(), args[0], *isDirect)
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/internal/app/purgelog"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/base/units"
@@ -43,7 +44,7 @@ directory's layout, so new files go where they went before.`}
 	cmd.Flags().IntVarP(&m.Jobs, "jobs", "j", 32, "files to move at a time")
 	cmd.Flags().BoolVarP(&f.printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&f.printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
-	return withRecord(cmd, &f.conf, "migration", purgelog.MigrationPrefix)
+	return withRecord(cmd, &f.conf, "migration", purgelog.MigrationPrefix, "POOL")
 }
 
 // parse refuses an empty condition, which would move everything when a script's variable is unset.
@@ -88,10 +89,13 @@ func (f *migrateFlags) run(cmd *cobra.Command, args []string) error {
 	if f.migration.Exclude, err = scratch.Exclusions(tree.Path, f.patterns, f.patternFiles); err != nil {
 		return err
 	}
-	if !f.direct {
-		if tree, err = scratch.OnMountOrFile(tree.Path); err != nil {
-			return err
-		}
+	if f.direct {
+		err = direct.CheckPath(tree.Path)
+	} else {
+		tree, err = scratch.OnMountOrFile(tree.Path)
+	}
+	if err != nil {
+		return err
 	}
 	env, err := f.conf.tool()
 	if err != nil {

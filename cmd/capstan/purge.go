@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/base/units"
@@ -23,7 +24,7 @@ func purgeCmd() *cobra.Command {
 	var printer scratch.Printer
 	var unused, on, lists string
 	var patterns, patternFiles []string
-	var direct bool
+	var isDirect bool
 	cmd := &cobra.Command{Use: "purge PATH", Short: "List or delete the files that nobody has used lately",
 		Long: `Lists the files and symbolic links below PATH whose access, modification and change times are all
 older than --unused, by the cluster's clock. With --apply it deletes them. Files that are open on any
@@ -50,10 +51,13 @@ last use, owner, size and path. The cut-off date and progress go to standard err
 				return err
 			}
 			tree := scratch.Tree{Path: args[0]}
-			if !direct {
-				if tree, err = scratch.OnMount(args[0]); err != nil {
-					return err
-				}
+			if isDirect {
+				err = direct.CheckPath(args[0])
+			} else {
+				tree, err = scratch.OnMount(args[0])
+			}
+			if err != nil {
+				return err
 			}
 			env, err := f.tool()
 			if err != nil {
@@ -78,11 +82,11 @@ last use, owner, size and path. The cut-off date and progress go to standard err
 	cmd.Flags().StringVar(&on, "on", "", "list what it will delete at this `time`: a date, or a wait such as 7d")
 	cmd.Flags().StringVar(&lists, "by-owner", "", "write a list for each owner into this new `directory`")
 	cmd.MarkFlagsMutuallyExclusive("on", "apply")
-	cmd.Flags().BoolVar(&direct, "direct", false, directHelp)
+	cmd.Flags().BoolVar(&isDirect, "direct", false, directHelp)
 	cmd.Flags().IntVarP(&purge.Jobs, "jobs", "j", 128, "requests in flight")
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
-	return withRecord(cmd, &f, "purge", "")
+	return withRecord(cmd, &f, "purge", "", "UNUSED")
 }
 
 // purgeDay takes a date for its end, so that the list holds whenever the purge runs on that day.

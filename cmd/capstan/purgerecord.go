@@ -9,16 +9,19 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/jobfile"
 	"github.com/capstan-fs/capstan/internal/app/purgelog"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 // spacePatience is how long the record of a finished run waits for the space that the run has freed.
 const spacePatience = time.Minute
 
 // withRecord lets a command that a timer starts report to capstan health. noun is what it calls a run, and
-// prefix precedes the names of its records.
-func withRecord(cmd *cobra.Command, conf *confFlags, noun, prefix string) *cobra.Command {
+// prefix precedes the names of its records. setting is what the timer's file has only for this command.
+func withRecord(cmd *cobra.Command, conf *confFlags, noun, prefix, setting string) *cobra.Command {
+	checkJobFile(cmd, setting)
 	name := cmd.Flags().String("record", "", "let health warn if the "+noun+" of this `name` fails, or stops running")
 	every := cmd.Flags().Duration("record-every", 0, "how often that "+noun+" is meant to run (default 1d)")
 	forget := cmd.Flags().String("forget", "", "only remove the record of this `name`; takes no PATH")
@@ -80,4 +83,19 @@ func recordRun(ctx context.Context, conf *confFlags, r purgelog.Record, every ti
 		err = note(end)
 	}
 	return errors.Join(failure, err)
+}
+
+// checkJobFile makes a run fail, and so health warn, if a line of the timer's file has no effect.
+func checkJobFile(cmd *cobra.Command, setting string) {
+	file := cmd.Flags().String("check-settings", "", "fail if systemd would ignore a line of this environment `file`")
+	rules := jobfile.Rules{Settings: []string{"DIR", setting, "EVERY", "CAPSTAN_OPTS"}, IsOfCapstan: conf.IsVariable}
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *file != "" {
+			if err := rules.Check(*file); err != nil {
+				return err
+			}
+		}
+		return run(cmd, args)
+	}
 }

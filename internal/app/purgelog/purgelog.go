@@ -14,12 +14,13 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 const (
-	dirName = ".purges"
+	dirName = ownrecords.Purges
 	prefix  = "user."
 	// maxText limits the characters of a path or an error, so that the xattrs hold dozens of records.
 	maxText = 300

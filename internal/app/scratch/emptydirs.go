@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
@@ -16,13 +17,13 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// disposable decides from attributes alone whether a directory at that depth below the purged one may go
-// once it is empty. A directory with another owner or group than its parent was set up for somebody, who
+// disposable decides from attributes alone whether a directory may go once it is empty.
+// A directory with another owner or group than its parent was set up for somebody, who
 // may be unable to make it again.
-func disposable(dir, parent client.Description, depth int) bool {
+func disposable(dir, parent client.Description) bool {
 	const specialBits = syscall.S_ISGID | syscall.S_ISVTX
 	everyXattr := func(string) bool { return true }
-	return depth > 1 && dir.UID == parent.UID && dir.GID == parent.GID &&
+	return dir.UID == parent.UID && dir.GID == parent.GID &&
 		dir.Mode&specialBits&^(parent.Mode&syscall.S_ISGID) == 0 &&
 		!dirsettings.HasOwnXattrs(dir, parent, everyXattr)
 }
@@ -53,9 +54,50 @@ func (p *Purge) findShared(ctx context.Context, c *vfs.Call) (err error) {
 	return err
 }
 
-// finishDir follows all that was below d, and removes d if it is old and nothing is left.
+// maxEmptyDirs limits those that wait in one directory. The next purge takes the others.
+const maxEmptyDirs = 1 << 16
+
+// emptyDirs are the old and empty subdirectories that wait until their parent has been gone through.
+type emptyDirs struct {
+	mu      sync.Mutex
+	count   int64
+	waiting []*directory
+}
+
+func (e *emptyDirs) add(d *directory) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.count++
+	if len(e.waiting) < maxEmptyDirs {
+		e.waiting = append(e.waiting, d)
+	}
+}
+
+// finishDir follows all that was below d. An empty directory beside anything that is in use may be needed, as
+// refs/ is in a git repository. So it goes only with all else in its parent, unless that is a user's top directory.
 func (p *Purge) finishDir(ctx context.Context, d *directory) {
-	if !p.EmptyDirs || d.State.lastChange.After(p.Since) || d.State.left.Load() > 0 || ctx.Err() != nil {
+	const inTopDirectory = 2
+	empty := &d.State.empty
+	waiting := empty.waiting
+	empty.waiting = nil
+	if !p.EmptyDirs || d.State.lastChange.After(p.Since) || d.State.left.Load() > empty.count {
+		return
+	}
+	for _, below := range waiting {
+		p.takeDir(ctx, below)
+	}
+	switch {
+	case d.State.left.Load() > 0 || d.Depth < inTopDirectory || d.Parent.Ino == p.records.volumes:
+	case d.Depth == inTopDirectory:
+		p.takeDir(ctx, d)
+	default:
+		d.Parent.State.empty.add(d)
+	}
+}
+
+// takeDir removes an empty directory, unless something speaks against that.
+func (p *Purge) takeDir(ctx context.Context, d *directory) {
+	if ctx.Err() != nil {
 		return
 	}
 	var removed *wire.Attr
@@ -75,12 +117,15 @@ func (p *Purge) finishDir(ctx context.Context, d *directory) {
 
 // removeDir returns nil for a directory that stays. Without Apply it only decides.
 func (p *Purge) removeDir(c *vfs.Call, d *directory) (*wire.Attr, error) {
+	if stayed, err := inPlace(c, d); !stayed { // which also references d again
+		return nil, err
+	}
 	dir, err := c.Client.Describe(c.K, d.Ino)
 	if err != nil {
 		return nil, err
 	}
 	parent, err := c.Client.Describe(c.K, d.Parent.Ino)
-	if err != nil || !disposable(dir, parent, d.Depth) || p.shared[d.Ino] != "" {
+	if err != nil || !disposable(dir, parent) || p.shared[d.Ino] != "" {
 		return nil, err
 	}
 	// After a deletion by this purge, the times no longer show those of others.
@@ -91,9 +136,6 @@ func (p *Purge) removeDir(c *vfs.Call, d *directory) (*wire.Attr, error) {
 		return nil, err
 	}
 	if err := c.MayRemove(d.Parent.Ino, d.Ino); err != nil {
-		return nil, err
-	}
-	if stayed, err := inPlace(c, d); !stayed {
 		return nil, err
 	}
 	if !p.Apply {

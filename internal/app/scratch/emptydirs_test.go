@@ -52,3 +52,15 @@ func TestEmptyDirectoriesNeedAnUnrestrictedKey(t *testing.T) {
 	}
 	s.expectOutcomes(outcomes{})
 }
+
+func TestEmptyDirectoryBesideAUsedFileStays(t *testing.T) {
+	s := newScene(t, files{"tree/ann/code.git/HEAD": "ref", "tree/ann/used": "x"})
+	for _, name := range []string{"code.git/refs/heads", "idle"} {
+		treetest.Must(t, os.MkdirAll(s.dir+"/tree/ann/"+name, 0o755))
+	}
+	s.cutOff()
+	treetest.Must(t, os.Chmod(s.dir+"/tree/ann/code.git/HEAD", 0o600), os.Chmod(s.dir+"/tree/ann/used", 0o600))
+	s.purge.EmptyDirs = true
+	s.mustRun()
+	s.expectOutcomes(outcomes{"tree/ann/code.git/refs/heads/": Deleted, "tree/ann/idle/": Deleted})
+}

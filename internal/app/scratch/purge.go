@@ -85,7 +85,8 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 	if p.Apply && s.ReadOnly {
 		return errors.New("the key is read-only")
 	}
-	return p.run(ctx, s, tree, plan{chore: p, exclude: p.Exclude, jobs: p.Jobs, skipVolumes: !p.IncludeVolumes, onError: p.OnError})
+	return p.run(ctx, s, tree, plan{chore: p, exclude: p.Exclude, jobs: p.Jobs, skipVolumes: !p.IncludeVolumes,
+		skipRecords: true, onError: p.OnError})
 }
 
 func (p *Purge) prepare(ctx context.Context, c *vfs.Call) error {

@@ -61,6 +61,7 @@ type plan struct {
 	exclude     Exemptions
 	jobs        int
 	skipVolumes bool // the read-only ones
+	skipRecords bool // Capstan's own
 	onError     func(error)
 }
 
@@ -73,6 +74,7 @@ type sweep struct {
 	inFlight chan struct{}
 	top      string              // the path
 	volumes  map[wire.Ino]string // the read-only ones, by their directories
+	records  records
 	waiting  errgroup.Group
 
 	dirs, files, excluded, failures atomic.Uint64
@@ -103,6 +105,11 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 			s.excluded.Add(1)
 			s.warn(fmt.Sprintf("kept all of %q: the pattern %q covers it", s.top, s.exclude.whole))
 			return nil
+		}
+		if s.skipRecords {
+			if s.records, err = findRecords(c, ino); err != nil {
+				return fmt.Errorf("%s: %w", tree.Path, err)
+			}
 		}
 		if s.skipVolumes {
 			if inVolume, err := s.findVolumes(ctx, c, ino); err != nil {

@@ -2,6 +2,7 @@ package scratch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/internal/app/vfs"
@@ -19,8 +20,13 @@ func (s *sweep) findVolumes(ctx context.Context, c *vfs.Call, top wire.Ino) (inV
 	if s.volumes, err = volume.ReadOnlyDirs(ctx, c.Client); err != nil || len(s.volumes) == 0 {
 		return false, err
 	}
-	for dir := top; dir != wire.RootIno; {
-		if s.keepsVolume(dir, s.top) {
+	return anyAbove(c, top, func(dir wire.Ino) bool { return s.keepsVolume(dir, s.top) })
+}
+
+// anyAbove reports whether a directory, or one between it and the root, matches.
+func anyAbove(c *vfs.Call, dir wire.Ino, matches func(wire.Ino) bool) (bool, error) {
+	for dir != wire.RootIno {
+		if matches(dir) {
 			return true, nil
 		}
 		parent, err := c.Client.Lookup(c.K, dir, "..")
@@ -29,7 +35,7 @@ func (s *sweep) findVolumes(ctx context.Context, c *vfs.Call, top wire.Ino) (inV
 		}
 		c.Hold(parent)
 		if parent.Ino == dir {
-			return false, fmt.Errorf("%s is no longer below the root", s.top)
+			return false, errors.New("the directory is no longer below the root")
 		}
 		dir = parent.Ino
 	}

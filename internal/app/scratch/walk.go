@@ -24,6 +24,7 @@ type dirState struct {
 	left       atomic.Int64 // entries that were listed and not deleted, and one until the listing is complete
 	emptied    atomic.Bool  // the purge has deleted an entry
 	lastChange time.Time    // before that
+	empty      emptyDirs
 }
 
 func newDirState(lastChange time.Time) *dirState {
@@ -116,6 +117,7 @@ func (s *sweep) visit(ctx context.Context, dir *directory, entry treewalk.Entry)
 		return nil, nil
 	}
 	switch {
+	case s.records.includes(dir.Ino, entry.Name, entry.Kind == syscall.S_IFDIR):
 	case s.chore.takes(entry.Kind):
 		dir.State.users.Add(1)
 		s.queue <- &candidate{dir: dir, Removal: client.Removal{Dir: dir.Ino, Name: entry.Name}}

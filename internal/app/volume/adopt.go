@@ -12,11 +12,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // attachmentsDir has the records of the CSI driver.
-const attachmentsDir = ".csi"
+const attachmentsDir = ownrecords.CSI
 
 var errOldRank = errors.New("a volume of a snapshot needs version 0.4.0: upgrade the MDS daemons")
 

@@ -21,11 +21,12 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 const (
-	volumesDir   = "volumes"
+	volumesDir   = ownrecords.Volumes
 	maxName      = 80
 	bytesPerFile = 4 << 10 // of the default file limit
 	minFiles     = 16_384

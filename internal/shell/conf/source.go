@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 
@@ -61,6 +62,11 @@ func (k *Knob) Copy(dst, src *Config) {
 
 // Variable is the name of a shared setting in the environment.
 func (k *Knob) Variable() string { return "CAPSTAN_" + strings.ToUpper(k.Name) }
+
+// IsVariable reports whether every command reads a variable of the environment.
+func IsVariable(name string) bool {
+	return name == "CAPSTAN_CONF" || slices.ContainsFunc(Knobs, func(k Knob) bool { return k.Shared() && k.Variable() == name })
+}
 
 // ApplyEnvironment sets the shared settings that have a variable, such as CAPSTAN_LOG_LEVEL.
 func (c *Config) ApplyEnvironment(getenv func(string) string) error {

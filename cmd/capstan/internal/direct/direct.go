@@ -118,6 +118,9 @@ func (m *Mount) Close() error {
 // Local returns where a path in the file system lies on this host. It refuses one that goes through a
 // symbolic link, whose target might be taken for another tree than it is on the clients.
 func (m *Mount) Local(name string) (string, error) {
+	if err := CheckPath(name); err != nil {
+		return "", err
+	}
 	names := strings.FieldsFunc(name, func(c rune) bool { return c == '/' })
 	if name == "" || slices.Contains(names, "..") {
 		return "", fmt.Errorf("%q: give a path from the root of the file system, without `..` in it", name)

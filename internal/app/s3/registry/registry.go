@@ -10,11 +10,12 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/base/perm"
 )
 
 // Dir is the registry's name in the root directory of a session.
-const Dir = ".s3"
+const Dir = ownrecords.S3
 
 // Errors that callers act on.
 var (

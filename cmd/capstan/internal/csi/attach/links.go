@@ -9,11 +9,12 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 )
 
 const (
-	sealLink  = ".csi/seal"
-	claimsDir = ".csi/claims/"
+	sealLink  = ownrecords.CSI + "/seal"
+	claimsDir = ownrecords.CSI + "/claims/"
 )
 
 // Claim is the PersistentVolumeClaim for which a volume was made.

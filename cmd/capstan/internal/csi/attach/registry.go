@@ -22,6 +22,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 )
 
 // Errors that callers act on.
@@ -32,9 +33,9 @@ var (
 )
 
 const (
-	nodesDir     = ".csi/nodes/"
-	attachedDir  = ".csi/attached/"
-	exclusiveDir = ".csi/exclusive/"
+	nodesDir     = ownrecords.CSI + "/nodes/"
+	attachedDir  = ownrecords.CSI + "/attached/"
+	exclusiveDir = ownrecords.CSI + "/exclusive/"
 	maxNodeID    = 253 // as a Kubernetes node's name
 )
 

@@ -1,0 +1,35 @@
+package direct
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+)
+
+// CheckPath refuses a path for --direct that its user may have meant from the working directory. Counted
+// from the root of the file system, `.` would be everything.
+func CheckPath(name string) error {
+	if name == "" || path.IsAbs(name) {
+		return nil
+	}
+	names := strings.Split(name, "/")
+	if slices.Contains(names, ".") || slices.Contains(names, "..") || worksOnAMount() {
+		return fmt.Errorf("%q: with --direct, paths count from the root of the file system and not from the working "+
+			"directory: begin the path with a slash, or leave out --direct", name)
+	}
+	return nil
+}
+
+// worksOnAMount is also true if the working directory is not known.
+func worksOnAMount() bool {
+	dir, err := os.Readlink("/proc/self/cwd")
+	if err != nil {
+		return true
+	}
+	mount, err := localmount.Containing(dir)
+	return err == nil && mount != nil
+}
