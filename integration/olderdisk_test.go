@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -114,4 +115,28 @@ func TestARestoreContinuesFromTheOSDThatRefusesTheMap(t *testing.T) {
 	c.Start()
 	c.AwaitClean()
 	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))
+}
+
+// The objects of a file are named after its inode number, and may lie in PGs that have lost nothing.
+func TestARankOnAnOlderDiskUsesNoInodeNumberAgain(t *testing.T) {
+	c := withOnePG(t)
+	newInode := func() uint64 {
+		m := c.Mount()
+		var st syscall.Stat_t
+		must(t, errors.Join(os.WriteFile(m+"/new", nil, 0o644), syscall.Stat(m+"/new", &st)))
+		c.Unmount(m)
+		return st.Ino
+	}
+	c.Kill("osd.2")
+	used := newInode()
+	c.Kill("mds.a", "osd.0", "osd.1")
+	startDaemon(t, c, "osd.0")
+	startDaemon(t, c, "osd.2")
+	startDaemon(t, c, "mds.a")
+	m := c.Mount()
+	must(t, os.Remove(m+"/new"))
+	c.Unmount(m)
+	if next := newInode(); next < used+1<<30 {
+		t.Errorf("while osd.1 is awaited, inode %#x follows %#x", next, used)
+	}
 }

@@ -83,6 +83,7 @@ func (r recoveryHost) Restore(t *record.Tables) error {
 
 func (r recoveryHost) OpenJournal() {
 	r.inos.Start(r.names.Reserve, r.cfg.InoRanges)
+	r.avoidNumbersOfNewerCopies()
 	r.newSegment()
 }
 

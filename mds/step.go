@@ -106,6 +106,7 @@ func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 	r.env.OSDMap, r.env.FSMap = cmp.Or(osds, r.env.OSDMap), cmp.Or(fs, r.env.FSMap)
 	if osds != nil {
 		r.sessions.EvictBlocklisted()
+		r.avoidNumbersOfNewerCopies()
 	}
 	r.log.Resize(r.env.OSDMap, r.env.FSMap)
 	if fs == nil {

@@ -111,3 +111,24 @@ func TestAnEmptyIndexObjectGoesUnlessAnotherRankFillsIt(t *testing.T) {
 		}
 	}
 }
+
+func TestALeapLeavesTheNumbersOfAnotherHistory(t *testing.T) {
+	firstAfterLeap := func(salt uint64) wire.Ino {
+		var log reservations
+		var table Table
+		table.Start(log.Reserve, []uint64{3})
+		table.Refill()
+		table.Leap(salt)
+		log[0]() // the reservation from before the leap
+		if table.Available() != 0 || table.MayLeap() {
+			t.Fatalf("after a leap: %+v", table)
+		}
+		table.Refill()
+		log[1]()
+		return table.Take() - 3<<rangeBits
+	}
+	one, other := firstAfterLeap(7), firstAfterLeap(8)
+	if min(one, other) < 1<<31 || max(one, other) > 1<<33 || max(one, other)-min(one, other) < 1<<20 {
+		t.Errorf("two histories go on %d and %d numbers into the range", one, other)
+	}
+}

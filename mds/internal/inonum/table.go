@@ -24,6 +24,7 @@ type Table struct {
 	log                                    Journal
 	burned, next, durable, reserved, limit wire.Ino
 	reservedAt                             journal.Pos
+	leapt                                  bool
 }
 
 // Replay takes the bounds that a journal entry states; 0 for those that it does not.
@@ -41,6 +42,19 @@ func (t *Table) Start(log Journal, ranges []uint64) {
 		t.limit = t.reserved + 1<<rangeBits
 	}
 	t.log, t.burned, t.next, t.durable = log, t.reserved, t.reserved, t.reserved
+}
+
+// MayLeap reports whether the table has started, and has not leapt since.
+func (t *Table) MayLeap() bool { return t.log != nil && !t.leapt }
+
+// Leap passes over the numbers that another history of the rank may have used. A file with such a number
+// would overwrite the objects of that history's file. The leap is 1/256 to 1/128 of the rest of the range,
+// which is billions of numbers. It varies with salt, because the other history may have leapt too.
+func (t *Table) Leap(salt uint64) {
+	const golden = 0x9e3779b97f4a7c15
+	least := (t.limit - t.reserved) / 256
+	t.reserved += least + wire.Ino(salt*golden>>16)%(least+1)
+	t.next, t.durable, t.leapt = t.reserved, t.reserved, true
 }
 
 // Reserved returns the number below which any may be in use.
@@ -81,7 +95,7 @@ func (t *Table) Refill() journal.Pos {
 	if t.reserved == t.durable && t.Available() <= chunk/2 && t.reserved < t.limit {
 		end := min(t.reserved+chunk, t.limit)
 		t.reserved = end
-		t.reservedAt = t.log(end, func() { t.durable = end })
+		t.reservedAt = t.log(end, func() { t.durable = max(t.durable, end) })
 	}
 	return t.reservedAt
 }
