@@ -36,12 +36,12 @@ func (c *campaign) tryOlderImage() {
 	c.client.Mount()
 	c.client.Must("cd want && for f in large* round*; do diff -r $f ../mnt/$f || exit; done") // a read would repair shards
 	warnings := c.FollowAdvice()
+	warnings = append(warnings, c.wantProtected(r.victim)...) // an OSD reports with a delay
 	for i, o := range r.victim.OSDs() {
 		if i == 0 || !c.pool.OtherClass {
 			c.wantNamed(warnings, olderImage, o, `acknowledged`)
 		}
 	}
-	c.wantProtected(r.victim)
 }
 
 // tryLateOSDs keeps the first OSD of each other server from starting. The older disks then have the only
@@ -76,14 +76,14 @@ func (c *campaign) tryLateOSDs() {
 }
 
 // wantProtected tests what health means by ok: the files are whole without a server other than the victim,
-// and a scrub finds nothing left to repair.
-func (c *campaign) wantProtected(victim *site.Server) {
+// and a scrub finds nothing left to repair. It returns the warnings that it has acted on.
+func (c *campaign) wantProtected(victim *site.Server) (acted []health.Warning) {
 	other := c.injector().Other(victim)
 	site.AwaitSuccess(c.t, c.Admin, "capstan server ok-to-stop "+other.Name)
 	other.Stop(syscall.SIGTERM)
 	c.wantFiles()
 	other.Start()
-	c.FollowAdvice()
+	acted = c.FollowAdvice()
 
 	var scrubs []struct {
 		PG string
@@ -96,4 +96,5 @@ func (c *campaign) wantProtected(victim *site.Server) {
 			c.t.Errorf("health has said ok, and a scrub of pg %s finds %+v", s.PG, s.ScrubSum)
 		}
 	}
+	return acted
 }
