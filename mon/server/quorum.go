@@ -373,7 +373,7 @@ func (d *Daemon) watchQuorum() {
 				continue
 			}
 			if d.leftOut(s) {
-				d.fatal(fmt.Errorf("%w by %v: remove %s and start again, it will be filled from the others", ErrReplaced, s.Members, d.cfg.Dir))
+				d.fatal(d.giveWay(addr, s.Members))
 				return
 			}
 			if s.Index > d.raft.Load().LastIndex() && !slices.Contains(s.Members, d.member) {

@@ -61,6 +61,16 @@ func (d *Daemon) checkOwnStore(w witnessed) {
 	})
 }
 
+// giveWay returns the error that ends a monitor whose name a newer quorum has under another identity.
+// On a server that store is an image, and is marked to be refilled. Elsewhere two monitors may have one name.
+func (d *Daemon) giveWay(witness string, members []string) error {
+	if d.cfg.RaftAddr == "" {
+		return fmt.Errorf("%w by %v: remove %s and start again, it will be filled from the others", ErrReplaced, members, d.cfg.Dir)
+	}
+	mark := raftstore.StaleMark{Witness: witness, Replaced: true}
+	return errors.Join(fmt.Errorf("%w by %v: %w", ErrReplaced, members, mark.Damage(d.cfg.Dir)), mark.Save(d.cfg.Dir))
+}
+
 // staleMark says what has happened since this monitor began to serve.
 func (d *Daemon) staleMark(witness string) raftstore.StaleMark {
 	mark, before := raftstore.StaleMark{Witness: witness}, d.firstServed.Load()

@@ -291,3 +291,17 @@ func TestAnImageOfOneOfThreeVotersKeepsItsStore(t *testing.T) {
 		t.Error("mon.a has lost its identity")
 	}
 }
+
+func TestAnImageFromBeforeARefillIsRefilled(t *testing.T) {
+	s := newSite(t)
+	s.takeImage(4)
+	mustFence(t, s.client(), 1)
+	s.stop("a")
+	s.refill(1, 0)
+	s.putBack(4)
+	s.start("a")
+	if !s.wantExposed().Replaced {
+		t.Error("its mark does not say that it was replaced")
+	}
+	s.refill(1, 0)
+}

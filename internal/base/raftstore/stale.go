@@ -18,11 +18,12 @@ const (
 )
 
 // ErrStale is the damage of a store that has a StaleMark.
-var ErrStale = errors.New("it is an old copy, from the time when this monitor was the only voter")
+var ErrStale = errors.New("it is an old copy")
 
 // StaleMark makes Check find a store damaged, until the store is set aside.
 type StaleMark struct {
-	Witness string `json:"witness"` // the address of a monitor with a newer log
+	Witness  string `json:"witness"`            // the address of a monitor with a newer log
+	Replaced bool   `json:"replaced,omitempty"` // the quorum has its name under another identity
 	// Served says that the monitor has led a cluster of its own since its start. OSDs have booted in that.
 	Served bool    `json:"served"`
 	OSDs   []int32 `json:"osds,omitempty"`
@@ -30,11 +31,14 @@ type StaleMark struct {
 
 // Damage describes the marked store in dir.
 func (m StaleMark) Damage(dir string) error {
-	dropped := ""
+	when, dropped := "when this monitor was the only voter", ""
+	if m.Replaced {
+		when = "before this monitor was last refilled"
+	}
 	if m.Served {
 		dropped = ". It has led a second cluster, and the writes made in that are dropped"
 	}
-	return fmt.Errorf("%s is %w: %w; the monitor at %s has a newer log%s", dir, ErrDamaged, ErrStale, m.Witness, dropped)
+	return fmt.Errorf("%s is %w: %w, from the time %s; the monitor at %s has a newer log%s", dir, ErrDamaged, ErrStale, when, m.Witness, dropped)
 }
 
 // Save marks the store in dir.
