@@ -40,7 +40,7 @@ func (c *Client) Getlk(k *Caller, f *File, l wire.FileLock) (wire.FileLock, erro
 // It waits for nothing, and asks nothing when the owner holds nothing.
 func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 	defer c.on(nil, f).End()
-	f.h.Inode.Holders.Close(holders.Owner{ID: owner, Flock: flock})
+	defer f.h.Inode.Holders.Close(holders.Owner{ID: owner, Flock: flock}) // the release needs the holder
 	if in := f.h.Inode; in.Locks.HasOwner(owner, flock) {
 		c.locks.UnlockOwner(in, owner, flock)
 	}

@@ -163,3 +163,27 @@ func TestALostFileIsListedWhereItWasMoved(t *testing.T) {
 	s.crash(t)
 	saysEventually(t, c, []string{s.mnt + "/done/result"}, "lost", s.mnt)
 }
+
+// The shell itself has the output open, and ignores the error of its close.
+func TestAFailedCloseFreesNoChild(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
+	shell := startInterpreter(t, s.mnt, "setsid", "bash")
+	shell("seq 9999 >part && sync part && exec 8>all && cat part >&8", "ok")
+	s.crash(t)
+	shell("exec 8>&- && ls", "ok")
+	shell("sleep 0.2; rm part", ioError) // the kernel releases the file after the close
+}
+
+func TestSyncFollowsALinkToAnotherMount(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{c, c.Mount("-o", "restart", "--dirty-expire", "1m"), c.Mount()}
+	must(t, errors.Join(os.Mkdir(s.mnt+"/dir", 0o755), os.Symlink(s.mnt+"/dir", s.other+"/link")))
+	shell := startInterpreter(t, s.other, "bash")
+	shell("cd link && seq 9999 >original && sync original && cat original >copy", "ok")
+	s.crash(t)
+	for _, path := range []string{".", s.other + "/link"} {
+		shell(programForUsers(t)+" sync "+path, "changes are lost")
+		shell(programForUsers(t)+" lost "+path, "/dir/copy")
+	}
+}

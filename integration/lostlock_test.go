@@ -178,3 +178,46 @@ os.wait()
 		c.Must("lost", "--accept", s.mnt)
 	}
 }
+
+// As after `flock lock su -c 'rm f'`, nothing shows any more that the deletion was made under the lock.
+func TestReturnWithholdsTheDeletionOfAnEndedSessionAfterALostLock(t *testing.T) {
+	harness.Need(t, "flock")
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
+	host, other := c.NewHost(t), c.Mount()
+	mnt := host.Mount()
+	job := startInterpreter(t, mnt, "setsid", "flock", "lock", "bash")
+	job("mkdir d && cd d && echo kept >f && touch warm && rm warm && sync -f .", "ok")
+	host.Cut()
+	job("setsid --wait timeout -s KILL 30 rm f", "ok")
+	sh(t, other, "flock lock true")
+	host.Heal()
+	saysEventually(t, c, []string{mnt + "/d/f"}, "lost", mnt)
+	expectPrefix(t, other+"/d/f", "kept")
+}
+
+// The daemon has left the locker's session, and keeps the locked open file only by a mapping.
+func TestLostLockReachesTheHolderOfAMapping(t *testing.T) {
+	const program = `
+import ctypes, fcntl, mmap, os, sys
+lock = os.open("lock", os.O_RDWR)
+fcntl.flock(lock, fcntl.LOCK_EX)
+ctypes.CDLL(None).mmap(None, 4096, mmap.PROT_READ, mmap.MAP_SHARED, lock, 0)
+os.close(lock)
+if os.fork() == 0:
+    os.setsid()
+    for line in sys.stdin:
+        try:
+            os.mkdir(line.split()[1]), print("ok", end="\0", flush=True)
+        except OSError as e:
+            print(e.strerror, end="\0", flush=True)
+`
+	harness.Need(t, "python3")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount()}
+	must(t, os.WriteFile(s.mnt+"/lock", []byte("x"), 0o644))
+	daemon := startInterpreter(t, s.mnt, "python3", "-c", program)
+	daemon("before ", "ok")
+	c.Must("blocklist", "add", s.process(t).Client)
+	saysEventually(t, c, []string{"can change nothing"}, "lost", s.mnt)
+	daemon("after ", ioError)
+}

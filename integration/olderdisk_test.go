@@ -134,6 +134,9 @@ func TestARankOnAnOlderDiskUsesNoInodeNumberAgain(t *testing.T) {
 	startDaemon(t, c, "osd.2")
 	startDaemon(t, c, "mds.a")
 	m := c.Mount()
+	for _, chore := range [][]string{{"purge", m, "--unused=1ms", "--apply"}, {"migrate", m, "--pool", "data"}} {
+		refuses(t, c, []string{"osd.1 may have newer data"}, chore...)
+	}
 	must(t, os.Remove(m+"/new"))
 	c.Unmount(m)
 	if next := newInode(); next < used+1<<30 {

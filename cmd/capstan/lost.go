@@ -31,7 +31,7 @@ the one who runs the mount see only their own losses.
 It also names the programs that get EIO because of a loss, and what ends that. --accept ends
 the errors for your lost changes, and root's for everybody's. Check the listed files first.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			m, err := localmount.Containing(args[0])
+			m, err := localmount.Holding(args[0])
 			if err != nil {
 				return err
 			}

@@ -101,6 +101,8 @@ func describeProgram(program client.StoppedProgram) string {
 		return "process " + processes[0] + " and its descendants"
 	case len(processes) > 1:
 		return "the processes " + strings.Join(processes, ", ") + " and their descendants"
+	case program.Except != 0 && program.ExceptAlone:
+		return fmt.Sprintf("the processes%s in session %d, except %d,", ofUser, program.Session, program.Except)
 	case program.Except != 0:
 		return fmt.Sprintf("the processes%s in session %d, except %d and its descendants,", ofUser, program.Session, program.Except)
 	case program.Session != 0:

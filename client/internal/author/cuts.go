@@ -31,5 +31,15 @@ func (c Cuts) Add(p *Processes, by Author, at Order) bool {
 	return true
 }
 
+// AnyLock reports whether a lock is lost.
+func (c Cuts) AnyLock() bool {
+	for _, from := range c {
+		if from == 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // AddLock records the loss of a lock, which precedes all unsynced changes of its holder.
 func (c Cuts) AddLock(holder Author) { c[holder] = 0 }

@@ -123,16 +123,23 @@ func (p *Processes) Related(a, b Author) bool {
 }
 
 // UnderLock reports whether a may rely on a lock of holder. A running process does if it is the holder or a
-// descendant. A process that has ended is judged by its session, whatever its user, and so is every process
-// if the holder has no thread.
+// descendant. A process that has ended is judged by its session and that session's leader, whatever its
+// user. So is every process if the holder has no thread.
 func (p *Processes) UnderLock(a, holder Author) bool {
 	switch {
 	case holder.Thread != 0 && p.Runs(a):
 		return p.Runs(holder) && p.descends(a.Thread, holder.Thread)
 	case a.Thread != 0 && a.Session != 0 && holder.Session != 0:
-		return a.Session == holder.Session
+		leader := Author{Thread: a.Session, Session: a.Session}
+		return a.Session == holder.Session || p.Runs(leader) && p.Runs(holder) && p.descends(leader.Thread, holder.Thread)
 	}
 	return a.Resembles(holder)
+}
+
+// LeftNoTrace reports whether a process has ended, and so has the leader of its session. Nothing then
+// shows whose descendant it was, as after `su -c` or `sudo` with a terminal.
+func (p *Processes) LeftNoTrace(a Author) bool {
+	return a.Thread != 0 && !p.Runs(a) && !p.Runs(Author{Thread: a.Session, Session: a.Session})
 }
 
 // Running lists the processes of this host.

@@ -57,7 +57,7 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 		}
 		if in != nil && granted {
 			if version == in.Locks.Version() && !lk.KeepExclusive { // no later unlock is on its way
-				in.Holders.ConfirmRelease()
+				in.Holders.ConfirmReleases()
 			}
 			lk.Ticket = cl.Reply.Lock.Ticket
 			lk.KeepExclusive = false // the second step leaves at once

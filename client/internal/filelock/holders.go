@@ -25,6 +25,6 @@ func noteHolder(o *op.Op, h *inode.Handle, lk wire.FileLock) {
 // under that lock have not reached the rank either. in may be nil.
 func (l *Locks) noteRelease(in *inode.Inode, lk wire.FileLock) {
 	if in != nil && lk.Type != wire.LockWrite && in.Locks.HasWriteLock() && in.Locks.HasOwner(lk.Owner, lk.Flock) {
-		in.Holders.BeginRelease(l.Env.LastOrder())
+		in.Holders.BeginRelease(holders.OwnerOf(lk), l.Env.LastOrder())
 	}
 }

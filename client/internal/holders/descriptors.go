@@ -37,6 +37,10 @@ type descriptor struct {
 	ino wire.Ino
 }
 
+// mapping stands in for the descriptor of a mapped file. A mapping keeps its open file, and so that file's locks.
+// The kernel cannot compare it with a descriptor, so it counts as a description of its own.
+const mapping = -1
+
 // descriptorsOf lists those of a process. It has none if it has ended or is hidden. A process with very many
 // descriptors gets more time for as long as the listing advances.
 func descriptorsOf(pid uint32, dev uint64) (found []descriptor) {
@@ -104,6 +108,9 @@ func describe(descriptors []descriptor) (all []description, exact bool) {
 }
 
 func sameDescription(a, b descriptor) (same, known bool) {
+	if a.fd == mapping || b.fd == mapping {
+		return false, true
+	}
 	const kcmpFile = 0
 	type answer struct{ same, known bool }
 	got, _ := inTime(func() answer {

@@ -29,20 +29,15 @@ type holder struct {
 	Program
 	lost  *lostLock // nil unless it is lost
 	saved *mountstate.Holder
+
+	exclusive wire.FileLock // the last that it has asked for
 }
 
 // File has the holders of one file. The inode's lock guards it.
 type File struct {
 	registry *Registry
 	owners   map[Owner]*holder
-	last     Release
-}
-
-// Release is the end of a file's last exclusive lock.
-type Release struct {
-	Lock wire.FileLock
-	By   author.Author
-	At   author.Order // of the last change before it; 0: the rank knows of every release
+	releases []Release // that the rank may not have heard of
 }
 
 // NewFile returns one without holders.
@@ -58,7 +53,7 @@ func (f *File) Ask(l wire.FileLock, p Program) {
 		h = f.add(owner, p)
 	}
 	if l.Type == wire.LockWrite {
-		f.last.Lock, f.last.By = l, h.Locker
+		h.exclusive = l
 	}
 }
 
@@ -136,22 +131,4 @@ func (f *File) CloseAll() {
 			f.Close(owner)
 		}
 	}
-}
-
-// BeginRelease records that an exclusive lock ends, and that the rank does not know it yet.
-func (f *File) BeginRelease(after author.Order) {
-	if f != nil {
-		f.last.At = after
-	}
-}
-
-// ConfirmRelease records that the rank has answered a later request.
-func (f *File) ConfirmRelease() { f.BeginRelease(0) }
-
-// Unconfirmed returns a release that the rank may not have heard of.
-func (f *File) Unconfirmed() (_ Release, found bool) {
-	if f == nil {
-		return Release{}, false
-	}
-	return f.last, f.last.At != 0 && f.last.Lock.Type == wire.LockWrite
 }

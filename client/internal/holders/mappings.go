@@ -95,9 +95,10 @@ func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 			files[d.ino] = false
 		}
 	}
-	mapped, _ := inTime(func() []wire.Ino { return mappedFiles(pid, dev) })
-	for _, ino := range mapped {
-		files[ino] = true
+	for ino, forStores := range mappedFiles(pid, dev) {
+		if forStores {
+			files[ino] = true
+		}
 	}
 	if s.writable == nil {
 		s.writable = map[uint32]map[wire.Ino]bool{}
@@ -106,18 +107,29 @@ func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 	return files
 }
 
-func mappedFiles(pid uint32, dev uint64) (files []wire.Ino) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-	if err != nil {
-		return nil // it has ended, or is hidden
-	}
+// mappedFiles says of each file that a process has mapped whether it can store to the file.
+func mappedFiles(pid uint32, dev uint64) map[wire.Ino]bool {
+	text, _ := inTime(func() []byte {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+		if err != nil {
+			return nil // it has ended, or is hidden
+		}
+		return text
+	})
+	files := map[wire.Ino]bool{}
+	device := fmt.Sprintf(" %02x:%02x ", unix.Major(dev), unix.Minor(dev))
 	for line := range strings.Lines(string(text)) {
-		var addresses, rights, offset string
-		var major, minor uint32
+		before, after, onMount := strings.Cut(line, device)
+		var addresses, rights string
 		var ino uint64
-		_, err := fmt.Sscanf(line, "%s %s %s %x:%x %d", &addresses, &rights, &offset, &major, &minor, &ino)
-		if err == nil && unix.Mkdev(major, minor) == dev && strings.Contains(rights, "w") && strings.HasSuffix(rights, "s") {
-			files = append(files, wire.Ino(ino))
+		if !onMount || strings.Count(before, " ") != 2 { // else a path looks like the device
+			continue
+		}
+		if _, err := fmt.Sscan(before, &addresses, &rights); err != nil {
+			continue
+		}
+		if _, err := fmt.Sscan(after, &ino); err == nil {
+			files[wire.Ino(ino)] = files[wire.Ino(ino)] || strings.Contains(rights, "w") && strings.HasSuffix(rights, "s")
 		}
 	}
 	return files

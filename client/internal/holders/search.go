@@ -36,6 +36,9 @@ func (s *Search) examine(state *mountstate.State, pids []uint32) {
 		for _, d := range descriptorsOf(pid, state.Dev) {
 			s.byFile[d.ino] = append(s.byFile[d.ino], d)
 		}
+		for ino := range mappedFiles(pid, state.Dev) {
+			s.byFile[ino] = append(s.byFile[ino], descriptor{pid: pid, fd: mapping, ino: ino})
+		}
 	}
 }
 

@@ -74,6 +74,7 @@ func (r *record) widen(now wire.Time) {
 	r.ToldAdmin = false
 	r.OpenFile = 0
 	r.Spared = 0
+	r.SparedAlone = false
 	r.By.Thread = 0
 	r.Ino = 0
 	r.path = "/"

@@ -37,12 +37,13 @@ func describeStops(stops *stops, reader Asker, paths map[wire.Ino]string) (all [
 			files = nil
 		}
 		program := p.ProcessOf(x.loser)
-		spared := p.ProcessOf(author.Author{Thread: x.spared}).Thread
+		spared := p.ProcessOf(author.Author{Thread: x.spared.process}).Thread
 		if spared != 0 { // only its ancestors are left
 			program.Thread = 0
 		}
 		stopped := describe(x.loser.UID, []author.Author{program}, files, paths)
 		stopped.Except = spared
+		stopped.ExceptAlone = x.spared.alone
 		all = append(all, stopped)
 	}
 	return all

@@ -43,7 +43,10 @@ type record struct {
 	path  string // the saved path may be cut short
 	cause error
 
-	toldUsers []uint32 // a successor tells them again
+	// A successor tells these users again, and forgets the sessions.
+	toldUsers, acceptingUsers, toldSessions []uint32
+	// sessionsAtEnd were running when the author's session had ended. Any of them may have started that one.
+	sessionsAtEnd map[uint32][]uint32
 }
 
 func (r *record) what() string          { return mountstate.Text(r.What[:]) }

@@ -175,3 +175,36 @@ func TestOnAVolumeEachUserIsTold(t *testing.T) {
 		expectSync(t, "the second", l.Vouch(asker, true), false)
 	}
 }
+
+func TestOnAVolumeNobodyAcceptsAnotherUsersLoss(t *testing.T) {
+	loser, end := startSession(t)
+	defer end()
+	loser.UID = author.AnyUser
+	l := newLedger()
+	l.Add(Entry{What: Data, Ino: 7, Owner: 1, Cause: ErrLost, By: []author.Author{loser}, FailsSyncs: true})
+	owner, other := Asker{Author: author.Author{UID: author.AnyUser}, User: 1}, Asker{Author: author.Author{UID: author.AnyUser}, User: 2}
+	l.AcceptAll(other)
+	expectSync(t, "the user who has accepted", l.Vouch(other, true), false)
+	expectSync(t, "the author", l.Vouch(Asker{Author: loser, User: 1}, true), true)
+	l.AcceptAll(owner)
+	expectSync(t, "the author, after the owner has accepted", l.Vouch(Asker{Author: loser, User: 1}, true), false)
+}
+
+// Either job may have started the step whose session has lost the data.
+func TestEachRunningSessionOfTheUserIsTold(t *testing.T) {
+	step, endStep := startSession(t)
+	first, endFirst := startSession(t)
+	second, endSecond := startSession(t)
+	defer endFirst()
+	defer endSecond()
+	l := newLedger()
+	loseData(l, 7, step)
+	endStep()
+	for _, job := range []author.Author{first, second} {
+		expectSync(t, "a job's first sync", l.Vouch(Asker{Author: job}, true), true)
+		expectSync(t, "its second", l.Vouch(Asker{Author: job}, true), false)
+	}
+	later, endLater := startSession(t)
+	defer endLater()
+	expectSync(t, "a later job", l.Vouch(Asker{Author: later}, true), false)
+}

@@ -56,6 +56,8 @@ type Stopped struct {
 	Processes []Process `json:"processes,omitempty"`
 	Session   uint32    `json:"session,omitempty"`
 	Except    uint32    `json:"except,omitempty"` // a process of the session that is not stopped, nor are its descendants
+	// ExceptAlone says that the descendants of Except are stopped all the same.
+	ExceptAlone bool `json:"except_alone,omitempty"`
 	// Close has the files whose close ends the stop. Without any, the losses have to be accepted.
 	Close []string `json:"close,omitempty"`
 }

@@ -1,7 +1,6 @@
 package loss
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
@@ -16,10 +15,26 @@ const maxStrangers = 4096
 // of what was lost.
 type stop struct {
 	loser     author.Author
-	spared    uint32 // see mountstate.Loss
+	spared    spared
 	before    wire.Time
 	openFiles []wire.Ino // that can tell the program of a loss
 	untold    bool       // some loss has no such file
+}
+
+// spared is a process to which a stop does not apply; see mountstate.Loss.
+type spared struct {
+	process uint32
+	alone   bool
+}
+
+func (r *record) spared() spared { return spared{r.Spared, r.SparedAlone} }
+
+func (s spared) includes(p *author.Processes, caller author.Author) bool {
+	ancestry := p.Ancestry(caller.Thread)
+	if s.alone && len(ancestry) > 0 {
+		ancestry = ancestry[:1]
+	}
+	return slices.Contains(ancestry, s.process)
 }
 
 // stops is what the records say about stops. The list never changes, since its readers examine processes
@@ -43,18 +58,18 @@ func (l *Ledger) currentStops() *stops {
 	all := &stops{strangers: map[author.Author]bool{}}
 	type program struct {
 		loser  author.Author
-		spared uint32
+		spared spared
 	}
 	places := map[program]int{}
 	for _, r := range l.records {
 		if !r.Stops {
 			continue
 		}
-		i, known := places[program{r.author(), r.Spared}]
+		i, known := places[program{r.author(), r.spared()}]
 		if !known {
 			i = len(all.list)
-			places[program{r.author(), r.Spared}] = i
-			all.list = append(all.list, stop{loser: r.author(), spared: r.Spared})
+			places[program{r.author(), r.spared()}] = i
+			all.list = append(all.list, stop{loser: r.author(), spared: r.spared()})
 		}
 		x := &all.list[i]
 		x.before = wire.MaxTime(x.before, r.Before)
@@ -91,19 +106,20 @@ func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, holderOf
 	l.mu.Unlock()
 	now := l.Wall()
 	for i, r := range records {
-		var spared uint32
+		var holderProcess uint32
 		if holderOf != nil {
 			holder, found := holderOf(authors[i])
 			if found && holder.Thread == 0 { // it stands for the whole program
 				continue
 			}
-			spared = holder.Thread
+			holderProcess = holder.Thread
 		}
 		process := p.ProcessOf(authors[i]) // which outlives its threads
 		l.mu.Lock()
 		r.By = mountstate.Program(process)
 		r.Before = now
-		r.Spared = spared
+		r.Spared = holderProcess
+		r.SparedAlone = false
 		if !r.Merged {
 			r.OpenFile = openFile
 		}
@@ -148,7 +164,7 @@ func (l *Ledger) stopsOf(caller author.Author) []stop {
 func (l *Ledger) Protects(born wire.Time, from author.Author) bool {
 	var p author.Processes
 	return slices.ContainsFunc(l.stopsOf(from), func(x stop) bool {
-		return born.Before(x.before) && (x.spared == 0 || !slices.Contains(p.Ancestry(from.Thread), x.spared))
+		return born.Before(x.before) && !x.spared.includes(&p, from)
 	})
 }
 
@@ -166,11 +182,14 @@ func (l *Ledger) Told(file wire.Ino, opener author.Author) {
 }
 
 // MayHaveTold is Told for a handle on which only a close has failed. Many programs ignore that, so the shell that
-// has started the opener stays stopped.
+// has started the opener stays stopped. So do the opener's children, since it may itself be a shell.
 func (l *Ledger) MayHaveTold(file wire.Ino, opener author.Author) {
 	process := new(author.Processes).ProcessOf(opener).Thread
 	l.changeStops(file, opener, func(r *record) {
-		r.Spared = cmp.Or(r.Spared, process)
+		if r.Spared == 0 {
+			r.Spared = process
+			r.SparedAlone = true
+		}
 		r.OpenFile = 0
 	})
 }

@@ -12,8 +12,15 @@ import (
 // ErrUnaccepted is the result of a sync after a loss.
 var ErrUnaccepted = errors.New("changes are lost")
 
-// maxToldUsers is how many users are told of a loss whose own user is not known.
-const maxToldUsers = 64
+// maxTold is how many sessions are told of a loss, and how many users if its own user is not known.
+const maxTold = 64
+
+func withTold(told []uint32, id uint32) []uint32 {
+	if len(told) == maxTold || slices.Contains(told, id) {
+		return told
+	}
+	return append(told, id)
+}
 
 // Asker is a caller who syncs, lists or accepts.
 type Asker struct {
@@ -34,12 +41,26 @@ func (r *record) authorIsGone() bool { return r.SessionEnded || !r.OfHost || r.B
 
 func (r *record) toldToUser() bool { return r.ToldUser && r.authorIsGone() }
 
+// hasYetToTell reports whether a session may have waited for the author's, as a job does for its step.
+func (r *record) hasYetToTell(session uint32) bool {
+	return session != 0 && len(r.sessionsAtEnd[session]) > 0 && len(r.toldSessions) < maxTold &&
+		!slices.Contains(r.toldSessions, session)
+}
+
+// mayBeAnotherUsers is for a volume, where only the owner of the file hints at the author's user.
+func (r *record) mayBeAnotherUsers(a Asker) bool {
+	return !a.Admin && r.By.UID == author.AnyUser && r.OfHost && r.Owner != a.User && r.By.Session != a.Session
+}
+
 // failsSyncOf decides for one record. An administrator's sync does not tell the user.
 func (r *record) failsSyncOf(a Asker) bool {
-	if !r.FailsSyncs || !r.concerns(a) {
+	if !r.FailsSyncs || !r.concerns(a) || slices.Contains(r.acceptingUsers, a.User) {
 		return false
 	}
-	if r.By.UID == author.AnyUser && r.OfHost && len(r.toldUsers) < maxToldUsers { // each user may be the author
+	if r.isOwn(a.Author) && r.hasYetToTell(a.Session) {
+		return true
+	}
+	if r.By.UID == author.AnyUser && r.OfHost && len(r.toldUsers) < maxTold { // each user may be the author
 		return !r.authorIsGone() || !slices.Contains(r.toldUsers, a.User)
 	}
 	if r.toldToUser() {
@@ -66,8 +87,9 @@ func (l *Ledger) Vouch(a Asker, tell bool) error {
 		if tell {
 			r.ToldUser = r.ToldUser || r.isOwn(a.Author) || !r.OfHost && a.Thread == 0
 			r.ToldAdmin = r.ToldAdmin || a.Admin
-			if r.By.UID == author.AnyUser && len(r.toldUsers) < maxToldUsers && !slices.Contains(r.toldUsers, a.User) {
-				r.toldUsers = append(r.toldUsers, a.User)
+			r.toldSessions = withTold(r.toldSessions, a.Session)
+			if r.By.UID == author.AnyUser {
+				r.toldUsers = withTold(r.toldUsers, a.User)
 			}
 		}
 		if tell && a.Alone {
@@ -96,9 +118,16 @@ func (l *Ledger) Pending() (count int) {
 	return count
 }
 
-// AcceptAll ends the effects of all losses that concern a caller, and counts those that had any.
+// AcceptAll ends the effects of all losses that concern a caller, and counts those that had any. A loss
+// that may be another user's only stops failing the syncs of the caller's user.
 func (l *Ledger) AcceptAll(a Asker) int {
-	return l.accept(func(r *record) bool { return r.concerns(a) })
+	return l.accept(func(r *record) bool {
+		if r.mayBeAnotherUsers(a) {
+			r.acceptingUsers = withTold(r.acceptingUsers, a.User)
+			return false
+		}
+		return r.concerns(a)
+	})
 }
 
 // Accept is AcceptAll for the losses of the caller's program.
@@ -157,6 +186,7 @@ func (l *Ledger) sweep() error {
 		if r.Number <= upTo && r.awaitsSessionEnd() && len(members[r.By.Session]) == 0 {
 			r.Stops = false
 			r.SessionEnded = true
+			r.sessionsAtEnd = members
 			l.stops = nil
 		}
 	}

@@ -200,10 +200,10 @@ type release struct {
 }
 
 func (r *reclaim) takeRelease(in *inode.Inode) {
-	if x, found := in.Holders.Unconfirmed(); found {
+	for _, x := range in.Holders.Unconfirmed() {
 		r.releases = append(r.releases, release{Release: x, ino: in.Ino, rank: r.ranks[in.At]})
-		in.Holders.ConfirmRelease()
 	}
+	in.Holders.ConfirmReleases()
 }
 
 // checkRelease gives up the changes under a released lock, if another client has had the lock since. The
@@ -211,7 +211,10 @@ func (r *reclaim) takeRelease(in *inode.Inode) {
 func (r *reclaim) checkRelease(o *op.Op, x release, steps []step) {
 	const nobody = 1<<64 - 1
 	holder := r.processes.ProcessOf(x.By) // the file is closed, so a session stands in for a locker that has ended
-	if !slices.ContainsFunc(steps, func(s step) bool { return s.at <= x.At && r.processes.UnderLock(s.by, holder) }) {
+	mayRelyOnIt := func(s step) bool {
+		return s.at <= x.At && (r.processes.UnderLock(s.by, holder) || r.processes.LeftNoTrace(s.by))
+	}
+	if !slices.ContainsFunc(steps, mayRelyOnIt) {
 		return
 	}
 	unlock := wire.FileLock{Type: wire.LockUnlock, Owner: nobody, Flock: x.Lock.Flock, Start: x.Lock.Start, End: x.Lock.End}

@@ -73,7 +73,14 @@ func (r *reclaim) mustWithhold(ch *strandedChange, births map[wire.Ino]*stranded
 	if ch.resizes() && r.lostSizes[ch.victim()] { // it would cut the file that has stayed
 		return true
 	}
-	if _, at := ch.call.Author(); r.firstLoss == 0 || at < r.firstLoss || !ch.call.Removes() {
+	if !ch.call.Removes() {
+		return false
+	}
+	by, at := ch.call.Author()
+	if r.cuts.AnyLock() && births[ch.victim()] == nil && r.processes.LeftNoTrace(by) { // it may have had that lock
+		return true
+	}
+	if r.firstLoss == 0 || at < r.firstLoss {
 		return false
 	}
 	if birth := births[ch.victim()]; birth != nil && ch.victim() != 0 {

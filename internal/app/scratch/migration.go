@@ -107,7 +107,11 @@ func (m *Migration) Run(ctx context.Context, s *vfs.Session, tree Tree) (err err
 	if err != nil {
 		return fmt.Errorf("%s: %w", path.Join(tree.Path, tree.only), err)
 	}
-	return m.run(ctx, s, tree, plan{chore: m, exclude: m.Exclude, jobs: m.Jobs, skipVolumes: skipVolumes, onError: m.OnError})
+	var guard *unconfirmedGuard
+	if !m.DryRun {
+		guard = &unconfirmedGuard{maps: s.Maps, allPools: true}
+	}
+	return m.run(ctx, s, tree, plan{chore: m, exclude: m.Exclude, jobs: m.Jobs, skipVolumes: skipVolumes, guard: guard, onError: m.OnError})
 }
 
 func (m *Migration) prepare(context.Context, *vfs.Call) error { return nil }
@@ -134,6 +138,10 @@ func (m *Migration) attempt(ctx context.Context, c *vfs.Call, file *candidate) e
 	}
 	defer m.moving.Delete(ino)
 	admit := func(ctx context.Context, n uint64) (func(), error) {
+		if err := m.guard.check(); err != nil {
+			m.stop(err)
+			return nil, err
+		}
 		done, err := m.throttle.admit(ctx, n)
 		if err != nil {
 			return nil, err

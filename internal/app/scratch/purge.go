@@ -85,8 +85,12 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 	if p.Apply && s.ReadOnly {
 		return errors.New("the key is read-only")
 	}
+	var guard *unconfirmedGuard
+	if p.Apply {
+		guard = &unconfirmedGuard{maps: s.Maps}
+	}
 	return p.run(ctx, s, tree, plan{chore: p, exclude: p.Exclude, jobs: p.Jobs, skipVolumes: !p.IncludeVolumes,
-		skipRecords: true, onError: p.OnError})
+		skipRecords: true, guard: guard, onError: p.OnError})
 }
 
 func (p *Purge) prepare(ctx context.Context, c *vfs.Call) error {

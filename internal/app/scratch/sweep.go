@@ -60,8 +60,9 @@ type plan struct {
 	chore       chore
 	exclude     Exemptions
 	jobs        int
-	skipVolumes bool // the read-only ones
-	skipRecords bool // Capstan's own
+	skipVolumes bool              // the read-only ones
+	skipRecords bool              // Capstan's own
+	guard       *unconfirmedGuard // nil if the chore changes nothing
 	onError     func(error)
 }
 
@@ -189,6 +190,9 @@ func (s *sweep) retry(ctx context.Context, file *candidate, err error) error {
 func (s *sweep) try(ctx context.Context, file *candidate) error {
 	s.inFlight <- struct{}{}
 	defer func() { <-s.inFlight }()
+	if err := s.guard.check(); err != nil {
+		s.stop(err)
+	}
 	if ctx.Err() != nil {
 		return errKept
 	}

@@ -40,6 +40,8 @@ type Loss struct {
 	What  [32]byte // see Text; empty: the record is not listed
 	Cause [160]byte
 	Path  [512]byte
+
+	SparedAlone bool // the descendants of Spared stay stopped
 }
 
 // Text returns the string in a field of Loss, which ends at the first NUL.

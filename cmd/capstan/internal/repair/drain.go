@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -49,7 +50,7 @@ func WaitDrained(ctx context.Context, e *connect.Env, id string, progress func(l
 			}
 		}
 		if left == 0 {
-			return nil
+			return checkNoShardsAwaited(ctx, e, id)
 		}
 		if left != last {
 			last = left
@@ -61,6 +62,18 @@ func WaitDrained(ctx context.Context, e *connect.Env, id string, progress func(l
 		case <-time.After(500 * time.Millisecond):
 		}
 	}
+}
+
+// checkNoShardsAwaited follows a drain, which moves only the shards that the running primaries know.
+func checkNoShardsAwaited(ctx context.Context, e *connect.Env, id string) error {
+	maps := e.Admin(ctx, "").Maps()
+	if maps.OSD == nil {
+		return fmt.Errorf("read the OSD map: %w", maps.Err)
+	}
+	if why := health.WhyShardsAreAwaited(maps.OSD); why != "" {
+		return fmt.Errorf("keep osd.%s: %s; end that warning, and then run `capstan osd drain %s` again", id, why, id)
+	}
+	return nil
 }
 
 // WaitReadBack waits until the new copies of a drained OSD's PGs have been read. It calls progress when

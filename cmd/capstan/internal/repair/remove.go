@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -43,6 +44,9 @@ func checkNotAwaited(m *clustermap.OSDMap, id string) error {
 		case awaiting[o.ID] > 0:
 			return fmt.Errorf("osd.%s may have the newest copy of %d PGs: start it, or add --force if its disk is dead", id, awaiting[o.ID])
 		}
+	}
+	if why := health.WhyShardsAreAwaited(m); why != "" {
+		return fmt.Errorf("%s: start that OSD first, or add --force if the disk of osd.%s is dead", why, id)
 	}
 	return nil
 }

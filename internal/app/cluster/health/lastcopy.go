@@ -50,6 +50,9 @@ func (s *Status) whyDisksAreNeeded() string {
 		return fmt.Sprintf("%d PGs have not been compared since their running OSD started; "+
 			"if this disk is dead, replacing it ends their wait", s.uncompared)
 	}
+	if why := WhyShardsAreAwaited(om); why != "" {
+		return why
+	}
 	for _, c := range s.Coding {
 		if c.Lost > 0 || c.SpareOSDs < 0 {
 			return fmt.Sprintf("pool %s has too few shards on running OSDs", c.Pool)

@@ -92,7 +92,7 @@ const SyncTimeout = 60 * time.Second
 // Sync makes all writes durable on the mount that contains path. It flushes the kernel's dirty
 // pages, then the client's buffers.
 func Sync(ctx context.Context, path string) (json.RawMessage, error) {
-	m, err := Containing(path)
+	m, err := Holding(path)
 	if err != nil {
 		return nil, err
 	}

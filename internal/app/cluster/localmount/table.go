@@ -7,7 +7,29 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
+
+// Holding is Containing for a path that may lead through symbolic links. It looks at the file system,
+// unless the path is that of a mountpoint.
+func Holding(path string) (*Info, error) {
+	if !filepath.IsAbs(path) {
+		dir, err := unix.Getwd() // unlike $PWD, this has no links
+		if err != nil {
+			return nil, err
+		}
+		path = dir + "/" + path
+	}
+	if m, err := Containing(path); err == nil && m.Point == strings.TrimSuffix(strings.TrimSuffix(path, "/."), "/") {
+		return m, nil
+	}
+	resolved, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return nil, err
+	}
+	return Containing(resolved)
+}
 
 // Containing finds the Capstan mount that contains path. It only compares names, so it cannot hang.
 func Containing(path string) (*Info, error) {
