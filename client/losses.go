@@ -46,11 +46,11 @@ func (c *Client) Sync(ctx context.Context) error {
 }
 
 func (c *Client) vouchToOwner() error {
-	asker := owner()
 	o := c.env.Begin(nil)
-	asker.Alone = c.mounted() == nil && c.env.State == nil
+	isAlone := c.mounted() == nil && c.env.State == nil
 	o.End()
-	return c.env.Losses.Vouch(asker, true)
+	asker := owner()
+	return c.env.Losses.Vouch(loss.Asker{Author: asker.Author, User: asker.User, Admin: true, Alone: isAlone}, true)
 }
 
 // SyncSession is Sync for one session of the user who runs the client. Other users' losses are no error.

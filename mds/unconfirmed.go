@@ -3,7 +3,7 @@ package mds
 import "github.com/capstan-fs/capstan/wire"
 
 // avoidNumbersOfNewerCopies acts if the rank may have read its journal from an older disk. The newer copy
-// of that journal may have files whose data is in healthy PGs (docs/internals/replication.md, R13).
+// of that journal may have files whose data is in healthy PGs (docs/internals/replication.md).
 func (r *Rank) avoidNumbersOfNewerCopies() {
 	m := r.env.OSDMap
 	if m == nil || !r.inos.MayLeap() {

@@ -76,7 +76,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.disk = o.disk.NewLane(log.WhenStored)
 	p.holds = object.NewHolds(p.runParked)
 	objects := object.NewCollection(e, newObjectStore(o.store), p.disk, p.holds, id, o.cfg.Buffer, p.busyObjects)
-	p.set, p.log, p.objects, p.claim = set, log, objects, o.space.NewClaim(p.hasAllReplicas)
+	p.set, p.log, p.objects, p.claim = set, log, objects, o.space.NewClaim(p.hasAllReplicas, set.BelowMinSize)
 	p.standing = reconcile.NewStanding(e, set, log)
 	p.leases = lease.New(e, set)
 	p.repairs = repair.New(e, repair.Deps{Set: set, Log: log, Objects: objects,

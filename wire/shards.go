@@ -26,6 +26,9 @@ const MaxShardRefs = 256
 // BackgroundFillPct is how far work that can wait may fill a store: moving data, and encoding it.
 const BackgroundFillPct = 90
 
+// LastWritablePct is how far a repair may fill a store. One percent more would stop the writes of all clients.
+const LastWritablePct = 94
+
 // ShardRef names one stored copy of a shard. The ID is the interval of the primary that placed it
 // and a counter. It is never used again, not even for the same bytes.
 type ShardRef struct {

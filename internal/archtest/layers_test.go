@@ -51,7 +51,7 @@ var appOrder = []string{
 
 // programOrder does the same for cmd/capstan/internal, which lies above all of those.
 var programOrder = []string{
-	"direct",
+	"jobfile direct",
 	"csi/host csi/kubeapi quotas top treestat",
 	"inspect maintain node repair",
 	"csi/attach csi/serverpod dev treecopy",

@@ -69,6 +69,7 @@ func (c *Coder) move(t *task, m *blockmap.Map) {
 			d.shards, d.data = append(d.shards, *shard), append(d.data, all[p.index])
 		}
 		if plan[0].rebuilds {
+			d.fillLimit = func(wire.OSDID) uint8 { return wire.LastWritablePct }
 			c.put(t, d, func() { c.readBack(t, s, &c.pause) })
 			return
 		}

@@ -12,8 +12,6 @@ import (
 const (
 	// maxPutPauseNs is the longest time for which a PG rests after holders have failed to store shards.
 	maxPutPauseNs = 30 * second
-	// lastWritablePct is just below the use at which an OSD stops the writes of all clients.
-	lastWritablePct = 94
 )
 
 // newID is never given twice for one object, since an interval has only one run of one primary.
@@ -37,9 +35,9 @@ type delivery struct {
 	data    [][]byte
 	buffers [][]byte // that hold the data, and that put takes over
 
-	// Work that can wait sets these. A holder without room then delays only that kind of work.
 	fillLimit func(holder wire.OSDID) uint8 // see wire.ShardPut
-	noRoom    *backoff
+	// Work that can wait sets noRoom. A holder without room then delays only that kind of work.
+	noRoom *backoff
 }
 
 // put stores shards, and goes on with then once all of them are durable (EC2).
@@ -104,5 +102,5 @@ func (c *Coder) encodingLimit(holder wire.OSDID, was object.Stat, m *blockmap.Ma
 	case c.env.Map.Full: // only deleting and encoding can end that
 		return 0
 	}
-	return lastWritablePct
+	return wire.LastWritablePct
 }

@@ -12,12 +12,15 @@ const usualObject = 4 << 20
 type Claim struct {
 	t       *Tracker
 	canWait func() bool // the PG only moves
+	isStuck func() bool // it takes no writes, and so no deletions, until it has another copy
 	short   uint64      // bytes that the last request needed in vain
 	unmoved uint64      // bytes that the last copy would have added, if it was refused and can wait
 }
 
-// NewClaim returns the claim of one PG. While canWait holds, its copies leave room for clients.
-func (t *Tracker) NewClaim(canWait func() bool) *Claim { return &Claim{t: t, canWait: canWait} }
+// NewClaim returns the claim of one PG. Unless isStuck holds, its copies leave room for clients.
+func (t *Tracker) NewClaim(canWait, isStuck func() bool) *Claim {
+	return &Claim{t: t, canWait: canWait, isStuck: isStuck}
+}
 
 // Take is Tracker.Take.
 func (c *Claim) Take(n uint64) bool {
@@ -54,8 +57,10 @@ func (c *Claim) TakeCopy(cp *wire.ObjCopy, added uint64) bool {
 func (c *Claim) fitsCopy(added uint64) bool {
 	t := c.t
 	total, used := t.Refresh()
-	limit := dataLimit(total)
-	if c.canWait() {
+	limit := total / 100 * wire.LastWritablePct
+	if c.isStuck() {
+		limit = dataLimit(total)
+	} else if c.canWait() {
 		limit = total / 100 * wire.BackgroundFillPct
 	}
 	return added == 0 || total == 0 || !t.exceeds(used+t.reserved.bytes+added, limit)
