@@ -2,10 +2,13 @@ package server
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // StateForBackup returns the newest state that this monitor knows, and an index by which to compare it
@@ -41,9 +44,38 @@ func (d *Daemon) StateForBackup() (index uint64, _ mon.State, _ error) {
 	}
 	s := replay.state
 	if s.OSD.Epoch != 0 {
-		s.OSD, s.FS = s.OSD.Clone(), s.FS.Clone()
-		s.OSD.Epoch = max(applied.OSD.Epoch, 1)
-		s.FS.Epoch = max(applied.FS.Epoch, 1)
+		s.OSD = backdateOSDMap(s.OSD, max(applied.OSD.Epoch, 1))
+		s.FS = backdateFSMap(s.FS, max(applied.FS.Epoch, 1))
 	}
 	return max(index, 1), s, replay.broken
+}
+
+// backdateOSDMap returns m with an earlier epoch. A map that mentions a later epoch than its own cannot be decoded.
+func backdateOSDMap(m *clustermap.OSDMap, epoch wire.Epoch) *clustermap.OSDMap {
+	m = m.Clone()
+	m.Epoch = epoch
+	m.FenceFloor = min(m.FenceFloor, epoch)
+	for id, o := range m.OSDs {
+		o.BootEpoch = min(o.BootEpoch, epoch)
+		m.OSDs[id] = o
+	}
+	for instance, entry := range m.Blocklist {
+		entry.Since = min(entry.Since, epoch)
+		m.Blocklist[instance] = entry
+	}
+	m.Losses = slices.Clone(m.Losses)
+	for i := range m.Losses {
+		m.Losses[i].Epoch = min(m.Losses[i].Epoch, epoch)
+	}
+	return m
+}
+
+func backdateFSMap(m *clustermap.FSMap, epoch wire.Epoch) *clustermap.FSMap {
+	m = m.Clone()
+	m.Epoch = epoch
+	for rank, info := range m.Ranks {
+		info.Assigned = min(info.Assigned, epoch)
+		m.Ranks[rank] = info
+	}
+	return m
 }
