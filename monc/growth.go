@@ -10,7 +10,7 @@ import (
 )
 
 // ErrStaleMonitor says that the only leader that answers has returned from an old image.
-var ErrStaleMonitor = errors.New("its store is from before the cluster had several monitors")
+var ErrStaleMonitor = errors.New("its store is from before the cluster had its present monitors")
 
 // GrowthStore keeps for later processes what a client has seen of the cluster's growth.
 type GrowthStore interface {
@@ -47,9 +47,10 @@ func (w *growthWatch) judge(m *wire.MonMaps) error {
 	}
 	w.mu.Lock()
 	stale := w.seen.Outdates(m.Voters, mons)
-	grown := m.Voters != nil && !m.Voters.Sole && m.Voters.Index > w.seen.Index
+	shown := clustermap.GrowthIn(m.Voters, mons)
+	grown := shown.After(w.seen)
 	if grown {
-		w.seen = clustermap.Growth{Index: m.Voters.Index, MonEpoch: mons.Epoch}
+		w.seen = shown
 	}
 	seen := w.seen
 	w.mu.Unlock()

@@ -374,6 +374,19 @@ type MonStanding struct {
 
 	Voters *MonVoters `wire:"optional,7"`
 	Leads  bool       `wire:"optional,7"`
+
+	Follows string      `wire:"optional,7"` // identity of the only voter, if that is another monitor
+	Term    uint64      `wire:"optional,7"` // of the entry at Index
+	Offices []MonOffice `wire:"optional,7"` // the oldest first
+}
+
+// MonOffice is a Raft term in which a monitor has served as the only voter.
+type MonOffice struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	ID       uint64   `json:"id"` // random
+	Term     uint64   `json:"term"`
+	Index    uint64   `json:"index"`     // an entry of that term, from before it served
+	OSDEpoch Epoch    `json:"osd_epoch"` // at that entry
 }
 
 // MonJoin asks the leader to take a monitor that has lost its store into the quorum again,

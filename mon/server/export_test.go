@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Demote takes a member's vote.
@@ -44,6 +45,23 @@ func (d *Daemon) AddWithoutVote(member, addr string) error {
 
 // LastAnswer is when the named monitor last accepted this one as its leader.
 func (d *Daemon) LastAnswer(name string) time.Time { return d.lastAnswer(name) }
+
+// TrimLog takes a snapshot, and deletes all entries but the last.
+func (d *Daemon) TrimLog() error {
+	r := d.raft.Load()
+	config := r.ReloadableConfig()
+	config.TrailingLogs = 1
+	if err := r.ReloadConfig(config); err != nil {
+		return err
+	}
+	return r.Snapshot().Error()
+}
+
+// LastIndex is the end of the monitor's log.
+func (d *Daemon) LastIndex() uint64 { return d.raft.Load().LastIndex() }
+
+// Offices lists the terms of sole voters that the monitor knows of.
+func (d *Daemon) Offices() []wire.MonOffice { return d.offices.list() }
 
 // Abstains reports whether the monitor has yielded in its present term.
 func (d *Daemon) Abstains() bool {

@@ -214,13 +214,16 @@ func (d *Daemon) standing() *wire.MonStanding {
 	}
 	s.Member = d.member
 	s.Voters = cmp.Or(d.voters.current.Load(), &wire.MonVoters{})
-	s.Leads = r.State() == raft.Leader
+	s.Leads = r.State() == raft.Leader && !d.stale.Load()
 	s.DiskWaitMs = uint32(d.diskDelay().Milliseconds())
 	// The entry after the first, which is the first configuration, is a leader's: somebody may
 	// have been told something.
 	s.Made = s.Made || r.LastIndex() > 1
-	s.Index = r.LastIndex()
-	for _, m := range d.Quorum() {
+	s.Index, s.Term = d.endOfLog()
+	s.Offices = d.offices.list()
+	members := d.Quorum()
+	s.Follows = d.followedVoter(members)
+	for _, m := range members {
 		s.Members = append(s.Members, m.Member)
 	}
 	return s
@@ -233,6 +236,7 @@ func (d *Daemon) join() {
 	said := ""
 	for {
 		m.Applied = d.raft.Load().AppliedIndex()
+		d.greetLeader() // first, since an image would deny that this monitor belongs to the cluster
 		r, err := d.askLeader(m)
 		switch {
 		case err == nil && r.Errno == 0 && r.Voter, d.Leading():
@@ -276,6 +280,9 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 	d.admitting.Lock()
 	defer d.admitting.Unlock()
 	no := func(errno uint32, err error) *wire.MonJoined { return &wire.MonJoined{Errno: errno, Text: err.Error()} }
+	if d.stale.Load() {
+		return no(mon.EAGAIN, errStale)
+	}
 	in, known := d.fsm.now().Mon.ByName(m.Name)
 	if !known || nameOf(m.Member) != m.Name || m.RaftAddr == "" {
 		return no(mon.EPERM, fmt.Errorf("mon.%s is none of this cluster's monitors", m.Name))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
 )
 
@@ -102,6 +104,20 @@ func (d *Daemon) openRaft(how beginning) error {
 		return d.openRaftPort()
 	}
 	return d.checkLeaderNow() // a quorum of one has nobody to wait for
+}
+
+// endOfLog returns the last entry, which a snapshot may hold. It does not read the disk.
+func (d *Daemon) endOfLog() (index, term uint64) {
+	stats := d.raft.Load().Stats()
+	number := func(key string) uint64 {
+		n, err := strconv.ParseUint(stats[key], 10, 64)
+		must.NoErr(err, "read Raft's %s", key)
+		return n
+	}
+	if number("last_snapshot_index") > number("last_log_index") {
+		return number("last_snapshot_index"), number("last_snapshot_term")
+	}
+	return number("last_log_index"), number("last_log_term")
 }
 
 // await replaces f.Error, which blocks forever if the request is still in one of Raft's queues when

@@ -78,6 +78,9 @@ func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 	case *wire.MonHello:
 		if m.Standing != nil {
 			h.d.checkOwnStore(witnessedIn(c.Peer().Addr, m.Standing))
+			if h.d.leadsHere(m.Standing) {
+				h.d.loop(func() { h.d.copyOffices(m.Standing) }) // it may write to the disk
+			}
 		}
 		_ = c.Send(f.Tid, h.d.standing())
 	case *wire.MonJoin:

@@ -158,6 +158,7 @@ type Daemon struct {
 	agreed  agreedtime.Reference // by uptime
 
 	voters      votersRecord
+	offices     officeRecord
 	stale       atomic.Bool                       // another monitor has exposed the store as an old image
 	firstServed atomic.Pointer[clustermap.OSDMap] // when it first took office; nil until then
 
@@ -211,6 +212,9 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	if err := d.readMember(); err != nil {
 		return fail(err)
+	}
+	if err := d.offices.load(cfg.Dir); err != nil {
+		d.log.Warn().Err(err).Msg("beginning a new list of the terms of office")
 	}
 	guard := access.NewGuard(wire.KindMon, cfg.Log)
 	guard.OnCommand, d.events.added = d.logCommand, make(chan struct{}, 1)
@@ -340,7 +344,7 @@ func (d *Daemon) takeOffice() error {
 	if err := d.askBeforeServing(); err != nil {
 		return err
 	}
-	if err := d.noteVoters(); err != nil { // watchVoters repeats it, and a full disk must not cost the lead
+	if err := errors.Join(d.noteVoters(), d.noteOffice(raftTerm)); err != nil { // watchVoters repeats it, and a full disk must not cost the lead
 		d.log.Warn().Err(err).Msg("taking office all the same")
 	}
 	if err := d.setAddress(d.info()); err != nil {

@@ -7,6 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -14,13 +17,16 @@ import (
 
 // A store from the time when its monitor was the only voter elects itself, whatever has happened since.
 // It is stale if several voters have committed more of the log than it had when it noted that it was
-// alone. Monitors tell each other in every hello and its answer. docs/internals/replication.md has the rules.
+// alone, or if a monitor without a vote has an entry that it lacks. Monitors tell each other in every hello
+// and its answer. docs/internals/replication.md has the rules.
 
 const (
-	// callEvery is how often a leader greets the monitors that it misses.
+	// callEvery is how often a monitor greets those that it misses.
 	callEvery = 500 * time.Millisecond
 	// listenFor is how long a server's sole voter waits for such a greeting before it serves.
 	listenFor = 4 * callEvery
+	// serverPatience is how long an exposed monitor keeps its daemons, unless its server stops it earlier.
+	serverPatience = 3 * time.Second
 )
 
 // witnessed is what another monitor has said of its quorum.
@@ -29,11 +35,15 @@ type witnessed struct {
 	voters  *wire.MonVoters // nil from releases before 0.7.0
 	members []string
 	index   uint64 // the end of its log
+	term    uint64 // of the entry at index
 	leads   bool
+	follows string // the only voter, if the witness has no vote
+	offices officeList
 }
 
 func witnessedIn(addr string, s *wire.MonStanding) witnessed {
-	return witnessed{addr: addr, voters: s.Voters, members: s.Members, index: s.Index, leads: s.Leads}
+	return witnessed{addr: addr, voters: s.Voters, members: s.Members, index: s.Index, term: s.Term,
+		leads: s.Leads, follows: s.Follows, offices: s.Offices}
 }
 
 // exposes reports whether w shows the monitor with this identity, record and end of log to be stale.
@@ -43,22 +53,43 @@ func (w witnessed) exposes(member string, own wire.MonVoters, last uint64) bool 
 		return false
 	}
 	if w.voters == nil {
-		return len(w.members) >= 3 && w.index > last
+		return len(w.members) >= 2 && w.index > last
 	}
 	return !w.voters.Sole && w.voters.Index > own.Index
+}
+
+// lacksEntryOf reports whether w follows this sole voter, and has an entry that this log lacks. A leader
+// stores each entry before it sends it, so only a store that has gone back in time can lack one.
+func (d *Daemon) lacksEntryOf(w witnessed) bool {
+	if nameOf(w.follows) != d.cfg.Name {
+		return false
+	}
+	last, term := d.endOfLog()
+	if w.index > last {
+		return true
+	}
+	if w.follows != d.member { // left over by a restore, whose log begins above all earlier ones
+		return false
+	}
+	if w.term > term || d.offices.list().contradicts(w.offices, w.index, w.term) {
+		return true
+	}
+	// The entry may be trimmed, and the store reports damage by itself.
+	var own raft.Log
+	return w.term < term && d.parts.store.GetLog(w.index, &own) == nil && own.Term != w.term
 }
 
 // checkOwnStore ends this monitor if w shows that its store is stale. It does not wait.
 func (d *Daemon) checkOwnStore(w witnessed) {
 	own := d.voters.current.Load()
-	if own == nil || !d.soleIn(d.Quorum()) || !w.exposes(d.member, *own, d.raft.Load().LastIndex()) || d.stale.Swap(true) {
+	if own == nil || !d.soleIn(d.Quorum()) {
 		return
 	}
-	d.loop(func() {
-		d.resign()
-		mark := d.staleMark(w.addr)
-		d.fatal(errors.Join(mark.Damage(d.cfg.Dir), mark.Save(d.cfg.Dir)))
-	})
+	exposed := w.exposes(d.member, *own, d.raft.Load().LastIndex()) || d.lacksEntryOf(w)
+	if !exposed || d.stale.Swap(true) {
+		return
+	}
+	d.loop(func() { d.giveUpStore(w) })
 }
 
 // giveWay returns the error that ends a monitor whose name a newer quorum has under another identity.
@@ -71,20 +102,57 @@ func (d *Daemon) giveWay(witness string, members []string) error {
 	return errors.Join(fmt.Errorf("%w by %v: %w", ErrReplaced, members, mark.Damage(d.cfg.Dir)), mark.Save(d.cfg.Dir))
 }
 
-// staleMark says what has happened since this monitor began to serve.
-func (d *Daemon) staleMark(witness string) raftstore.StaleMark {
-	mark, before := raftstore.StaleMark{Witness: witness}, d.firstServed.Load()
-	if before == nil {
-		return mark
+// giveUpStore marks the store as stale, and ends the monitor.
+func (d *Daemon) giveUpStore(w witnessed) {
+	serving := d.Leading()
+	shared, forked := d.lastSharedEpoch(w)
+	if forked && !d.awaitOwnLog() {
+		return // the next start is exposed again
 	}
-	mark.Served = true
-	osds := d.fsm.now().OSD
-	for _, id := range osds.OSDIDs() {
-		if osds.OSDs[id].Instance != before.OSDs[id].Instance {
-			mark.OSDs = append(mark.OSDs, int32(id))
+	mark := raftstore.StaleMark{Witness: w.addr, Voteless: w.follows != "", Served: forked}
+	save := func() error {
+		if forked {
+			mark.OSDs = bootedAfter(d.fsm.now().OSD, shared)
+		}
+		return mark.Save(d.cfg.Dir)
+	}
+	// Daemons that are sent away would take their maps to the real cluster, and stop it by refusing
+	// its map. So their server gets the time to find the mark, and to end them.
+	if serving && d.fsm.now().Servers != nil && save() == nil {
+		d.sleep(serverPatience)
+	}
+	d.resign()
+	d.fatal(errors.Join(mark.Damage(d.cfg.Dir), save()))
+}
+
+func bootedAfter(m *clustermap.OSDMap, epoch wire.Epoch) (ids []int32) {
+	for _, id := range m.OSDIDs() {
+		if m.OSDs[id].BootEpoch > epoch {
+			ids = append(ids, int32(id))
 		}
 	}
-	return mark
+	return ids
+}
+
+// lastSharedEpoch returns the epoch of the OSDMap at which this store began to serve a second cluster.
+func (d *Daemon) lastSharedEpoch(w witnessed) (_ wire.Epoch, forked bool) {
+	first, forked := d.offices.list().firstUnknownTo(w.offices)
+	// An image that includes the memory goes on in an office that the witness knows.
+	if own := d.firstServed.Load(); own != nil && (!forked || own.Epoch < first.OSDEpoch) {
+		return own.Epoch, true
+	}
+	return first.OSDEpoch, forked
+}
+
+// awaitOwnLog waits until a sole voter has applied its log, which after a restart takes an election.
+// It is false when the monitor is being closed.
+func (d *Daemon) awaitOwnLog() bool {
+	for d.firstServed.Load() == nil && d.await(d.raft.Load().Barrier(0)) != nil {
+		if !d.sleep(askAgain) {
+			return false
+		}
+	}
+	return true
 }
 
 // outdated reports whether this monitor knows that the one that has answered is stale. An older release
@@ -181,8 +249,12 @@ func (d *Daemon) checkStream() error {
 
 // callMissing greets the monitors that do not follow this leader, since a stale one may know nobody to
 // ask. Its monitor may also have been moved, so the servers whose OSDs are down take turns too.
+// A monitor without a vote greets its only voter when it misses that.
 func (d *Daemon) callMissing() {
 	for turn := 0; d.sleep(callEvery); turn++ {
+		if d.followedVoter(d.Quorum()) != "" && time.Since(d.raft.Load().LastContact()) > callEvery {
+			d.loop(d.greetLeader) // it ends within askTimeout for each address
+		}
 		if !d.Leading() || votersIn(d.Quorum()) < 2 {
 			continue
 		}

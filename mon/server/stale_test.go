@@ -33,9 +33,16 @@ func monitorOf(name string) clustermap.MonInfo {
 }
 
 func newSite(t *testing.T) *site {
+	s := newSiteOf(t, "a", "b", "c")
+	s.waitVoter("b")
+	s.waitVoter("c")
+	return s
+}
+
+func newSiteOf(t *testing.T, names ...string) *site {
 	s := &site{trio: newTrio(t), images: map[int]string{}}
 	s.mons = nil
-	for i, name := range []string{"a", "b", "c"} {
+	for i, name := range names {
 		s.mons = append(s.mons, monitorOf(name))
 		if i == 0 {
 			s.start("a")
@@ -52,8 +59,6 @@ func newSite(t *testing.T) *site {
 			s.takeImage(i + 1)
 		}
 	}
-	s.waitVoter("b")
-	s.waitVoter("c")
 	return s
 }
 
@@ -191,7 +196,9 @@ func TestAnEarlyImageIsExposedByTheRunningMonitors(t *testing.T) {
 			s.putBack(monitors)
 			s.leader()
 			s.startKnowing("a", 1)
-			s.wantExposed()
+			if s.wantExposed().Served {
+				t.Error("its mark says that it has served")
+			}
 			s.refill(1, 0)
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -45,6 +44,14 @@ func (d *Daemon) soleIn(members []QuorumMember) bool {
 	return votersIn(members) == 1 && slices.ContainsFunc(members, func(m QuorumMember) bool { return m.Voter && m.Member == d.member })
 }
 
+// followedVoter returns the identity of the only one of members that votes, unless that is this monitor.
+func (d *Daemon) followedVoter(members []QuorumMember) string {
+	if votersIn(members) != 1 || d.soleIn(members) {
+		return ""
+	}
+	return members[slices.IndexFunc(members, func(m QuorumMember) bool { return m.Voter })].Member
+}
+
 func (d *Daemon) votersPath() string { return filepath.Join(d.cfg.Dir, raftstore.VotersFile) }
 
 // loadVoters reads the file. Without one that fits the log, as after an upgrade, the end of the log
@@ -52,10 +59,7 @@ func (d *Daemon) votersPath() string { return filepath.Join(d.cfg.Dir, raftstore
 func (d *Daemon) loadVoters() error {
 	members, last := d.Quorum(), d.raft.Load().LastIndex()
 	var stored wire.MonVoters
-	b, err := os.ReadFile(d.votersPath())
-	if err == nil {
-		err = json.Unmarshal(b, &stored)
-	}
+	err := raftstore.ReadVoters(d.cfg.Dir, &stored)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.log.Warn().Err(err).Msgf("replacing %s", d.votersPath())
 	}
@@ -111,7 +115,11 @@ func (d *Daemon) noteVoters() error {
 // watchVoters keeps the record of a follower current, and repeats a write that has failed.
 func (d *Daemon) watchVoters() {
 	for said := ""; d.sleep(askAgain); {
-		if err := d.noteVoters(); err != nil && err.Error() != said {
+		err := d.noteVoters()
+		if term, serves := d.termServed(); serves {
+			err = errors.Join(err, d.noteOffice(term))
+		}
+		if err != nil && err.Error() != said {
 			said = err.Error()
 			d.log.Warn().Err(err).Msg("trying again")
 		}

@@ -14,7 +14,9 @@ import (
 const (
 	// VotersFile says whether the monitor is the only voter, and since which entry.
 	VotersFile = "voters.json"
-	staleFile  = "stale.json"
+	// OfficesFile lists the terms in which a monitor of this cluster has served as the only voter.
+	OfficesFile = "offices.json"
+	staleFile   = "stale.json"
 )
 
 // ErrStale is the damage of a store that has a StaleMark.
@@ -24,21 +26,25 @@ var ErrStale = errors.New("it is an old copy")
 type StaleMark struct {
 	Witness  string `json:"witness"`            // the address of a monitor with a newer log
 	Replaced bool   `json:"replaced,omitempty"` // the quorum has its name under another identity
-	// Served says that the monitor has led a cluster of its own since its start. OSDs have booted in that.
+	Voteless bool   `json:"voteless,omitempty"` // the witness has no vote, so nobody may be able to refill the store
+	// Served says that the monitor has led a cluster of its own since the image was taken. OSDs have booted in that.
 	Served bool    `json:"served"`
 	OSDs   []int32 `json:"osds,omitempty"`
 }
 
 // Damage describes the marked store in dir.
 func (m StaleMark) Damage(dir string) error {
-	when, dropped := "when this monitor was the only voter", ""
+	when, more := "when this monitor was the only voter", ""
 	if m.Replaced {
 		when = "before this monitor was last refilled"
 	}
 	if m.Served {
-		dropped = ". It has led a second cluster, and the writes made in that are dropped"
+		more = ". It has led a second cluster, and the writes made in that are dropped"
 	}
-	return fmt.Errorf("%s is %w: %w, from the time %s; the monitor at %s has a newer log%s", dir, ErrDamaged, ErrStale, when, m.Witness, dropped)
+	if m.Voteless {
+		more += ". The other monitor has no vote: run `capstan mon backup` and `capstan mon restore` on its server, and leave this one as it is"
+	}
+	return fmt.Errorf("%s is %w: %w, from the time %s; the monitor at %s has a newer log%s", dir, ErrDamaged, ErrStale, when, m.Witness, more)
 }
 
 // Save marks the store in dir.
@@ -48,6 +54,15 @@ func (m StaleMark) Save(dir string) error {
 		return err
 	}
 	return atomicfile.Write(filepath.Join(dir, staleFile), b, 0o600)
+}
+
+// ReadVoters decodes the VotersFile of the store in dir.
+func ReadVoters(dir string, into any) error {
+	b, err := os.ReadFile(filepath.Join(dir, VotersFile))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(b, into)
 }
 
 // ReadStaleMark returns nil if the store in dir has no mark.

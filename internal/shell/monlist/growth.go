@@ -42,7 +42,7 @@ func (l List) Growth() clustermap.Growth {
 // RememberGrowth saves g if it is newer than the file. It waits only briefly for the disk.
 func (l List) RememberGrowth(g clustermap.Growth) {
 	l.saveBriefly(func() {
-		if g.Index <= l.Growth().Index {
+		if !g.After(l.Growth()) {
 			return
 		}
 		b, err := json.Marshal(growthRecord{l.Conf.Cluster.String(), g})

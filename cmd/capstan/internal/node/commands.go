@@ -37,9 +37,6 @@ func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
 	if err := d.checkDatabaseMounted(); err != nil {
 		return nil, err
 	}
-	if err := s.checkForked(d); err != nil {
-		return nil, err
-	}
 	if err := s.mendOSD(d); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,16 +10,21 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/internal/base/atomicfile"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
+	"github.com/capstan-fs/capstan/internal/base/secret"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // A server that returns from an early image may run a cluster of its own before the others expose its
 // monitor. Its daemons then have maps of another history, and its OSDs have logs whose versions the real
 // cluster has given to other writes. So the server starts anew, and keeps those OSDs from starting.
 
-// forkedFile is in an OSD's store, so it ends when that is replaced.
-const forkedFile = "store/forked"
+// forkedMapsSuffix is added to the name of such an OSD's file of maps.
+const forkedMapsSuffix = ".forked"
 
 var errForked = errors.New("this server has run a second cluster, from an old image")
 
@@ -36,9 +42,11 @@ func (s *server) forkMark() *raftstore.StaleMark {
 	return mark
 }
 
+func (s *server) hasUnsettledFork() bool { return !s.forkSettled.Load() && s.forkMark() != nil }
+
 // checkFork runs before each start of the monitor, which would set its mark aside.
 func (s *server) checkFork() error {
-	if s.forkSettled.Load() || s.forkMark() == nil {
+	if !s.hasUnsettledFork() {
 		return nil
 	}
 	s.endRun(errForked)
@@ -57,7 +65,10 @@ func (s *server) killForked() (err error) {
 }
 
 // settleFork marks the OSDs that have booted in the second cluster. No daemon runs meanwhile.
-func (s *server) settleFork() error {
+func (s *server) settleFork(ctx context.Context) error {
+	if err := s.unlockStore(ctx, filepath.Dir(s.monStore())); err != nil { // the monitor's start mends or reports that
+		s.env.Log.Warn().Err(err).Msg("cannot tell whether this server has run a second cluster")
+	}
 	mark := s.forkMark()
 	if mark == nil {
 		return nil
@@ -66,8 +77,7 @@ func (s *server) settleFork() error {
 		if !slices.Contains(mark.OSDs, int32(d.OSD)) {
 			continue
 		}
-		err := atomicfile.Write(filepath.Join(s.state.dataDir(d, d.OSD), forkedFile), nil, 0o600)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := s.markForked(ctx, s.state.dataDir(d, d.OSD)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w; mark %s: %w", errForked, osdName(d.OSD), err)
 		}
 	}
@@ -80,14 +90,62 @@ func (s *server) settleFork() error {
 	return nil
 }
 
-// checkForked fails for an OSD that settleFork has marked.
-func (s *server) checkForked(d *disk) error {
-	s.stateMu.Lock()
-	dir := s.state.dataDir(d, d.OSD)
-	s.stateMu.Unlock()
-	if _, err := os.Stat(filepath.Join(dir, forkedFile)); err != nil { // the OSD reports a disk that fails
+// markForked keeps the OSD in dir from starting, and a restore of the monitors from continuing its maps.
+func (s *server) markForked(ctx context.Context, dir string) error {
+	if err := s.unlockStore(ctx, dir); err != nil {
+		return err
+	}
+	if err := datadir.MarkForked(dir); err != nil {
+		return err
+	}
+	maps := filepath.Join(dir, mapfile.Name)
+	return os.Rename(maps, maps+forkedMapsSuffix)
+}
+
+// unlockStore makes the files of an encrypted daemon readable, which after a boot only its start does.
+func (s *server) unlockStore(ctx context.Context, dir string) error {
+	if !encryption.HasKey(dir) {
 		return nil
 	}
-	return fmt.Errorf("%s/store: it has run in a second cluster, from an old image of its server, and the writes made there are dropped; "+
-		"keep this store until `capstan health` says that it can be replaced", dir)
+	release, err := encryption.UnlockStore(ctx, dir, func() (secret.Source, error) { return encryption.SourceOf(s.env.Conf) })
+	if err != nil {
+		return err
+	}
+	return release()
+}
+
+// watchFork ends the run as soon as the monitor has marked its store. The monitor waits for that.
+func (s *server) watchFork(ctx context.Context, endRun context.CancelCauseFunc) {
+	for sleep(ctx, followEvery) {
+		if s.hasUnsettledFork() {
+			endRun(errForked)
+		}
+	}
+}
+
+// lacksVerdict reports whether this server's monitor takes itself for the only voter, although the host
+// has seen a later cluster. Until it is exposed, nobody knows which OSDs have run in a second cluster.
+func (s *server) lacksVerdict(seen clustermap.Growth) bool {
+	var voters wire.MonVoters
+	if !s.state.Monitor || raftstore.ReadVoters(s.monStore(), &voters) != nil { // it writes that before it serves
+		return false
+	}
+	if !voters.Sole || voters.Index >= seen.Index {
+		return false
+	}
+	mark, err := raftstore.ReadStaleMark(s.monStore())
+	return err != nil || mark == nil || mark.Served && !s.forkSettled.Load()
+}
+
+// awaitVerdict is false if ctx ended first.
+func (s *server) awaitVerdict(ctx context.Context) bool {
+	for said := false; s.lacksVerdict(s.env.Monitors().Growth()); said = true {
+		if !said {
+			s.env.Log.Warn().Msg("this server's monitor is from an old image: no OSD starts until another monitor has reached it")
+		}
+		if !sleep(ctx, followEvery) {
+			return false
+		}
+	}
+	return true
 }

@@ -181,9 +181,10 @@ func (s *server) run(ctx context.Context) error {
 	if !s.awaitAddress(ctx) {
 		return nil
 	}
-	if err := s.settleFork(); err != nil {
+	if err := s.settleFork(ctx); err != nil {
 		return err
 	}
+	go s.watchFork(ctx, s.endRun) // not waited for: a failed disk may hang
 	if s.state.Monitor {
 		s.start("mon", "monitor", s.monCommand)
 	}
@@ -192,6 +193,9 @@ func (s *server) run(ctx context.Context) error {
 		return err
 	}
 	defer mons.Close()
+	if !s.awaitVerdict(ctx) {
+		return nil
+	}
 	s.env.Log.Info().Str("server", s.state.Name).Int("osds", len(s.state.Disks)).Msg("registered")
 	for _, d := range s.state.Disks {
 		s.start("osd", "OSD on "+cmp.Or(d.Path, s.state.dir), func(ctx context.Context) ([]string, error) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
@@ -24,6 +25,9 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 	name := fmt.Sprintf("osd.%d", id)
 	d, err := start(ctx, e, dir, "osd", name, func(d *Daemon) error {
 		device, err := d.openOSDStore(ctx)
+		if err == nil {
+			err = datadir.CheckNotForked(dir)
+		}
 		if err != nil {
 			return errors.Join(err, encryption.CloseDevice(dir))
 		}
