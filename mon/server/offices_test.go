@@ -145,7 +145,10 @@ func TestARestartedImageRemembersWhichOSDsItHasServed(t *testing.T) {
 	}
 	s.waitVoter("b")
 	s.waitVoter("c")
-	testkit.Await(t, "the offices on all monitors", func() bool { return len(s.up["b"].Offices()) > 0 && len(s.up["c"].Offices()) > 0 })
+	s.fenceOnFirst(1, 1)
+	for _, name := range []string{"b", "c"} { // they must know of their votes, to elect a leader
+		testkit.Await(t, "mon."+name+" has caught up", func() bool { return fenced(s.up[name].State().OSD, 1) && len(s.up[name].Offices()) > 0 })
+	}
 	s.stop("b")
 	s.stop("c")
 	s.putBack(1)
