@@ -19,6 +19,7 @@ type Changes struct {
 	PGs       []wire.PGID
 	Blocked   []wire.Instance
 	Losses    bool
+	Eras      bool
 }
 
 // ChangesSince compares m with an older map. If m was made from that one, by Next or ApplyDelta, it
@@ -28,7 +29,8 @@ func (m *OSDMap) ChangesSince(old *OSDMap) Changes {
 		Excepted: changedExceptions(old.Crush.Exceptions, m.Crush.Exceptions),
 		Pools:    changedKeys(old.Pools, m.Pools, equal[Pool]),
 		OSDs:     changedKeys(old.OSDs, m.OSDs, equal[OSD]),
-		Losses:   !slices.Equal(old.Losses, m.Losses)}
+		Losses:   !slices.Equal(old.Losses, m.Losses),
+		Eras:     !slices.Equal(old.Eras, m.Eras)}
 	if m.lineage.parent != nil && m.lineage.parent == old.lineage.self {
 		c.PGs, c.Blocked = slices.Clone(m.lineage.pgs), slices.Clone(m.lineage.blocked)
 	} else {
@@ -124,6 +126,7 @@ func (h *History) Between(from, to wire.Epoch) (Changes, bool) {
 		all.OSDs, all.PGs = append(all.OSDs, c.OSDs...), append(all.PGs, c.PGs...)
 		all.Blocked = append(all.Blocked, c.Blocked...)
 		all.Losses = all.Losses || c.Losses
+		all.Eras = all.Eras || c.Eras
 	}
 	all.sort()
 	return all, all.To == to

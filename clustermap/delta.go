@@ -31,6 +31,7 @@ type osdDelta struct {
 	FenceFloor  wire.Epoch     `wire:"optional,3"`
 	DeferSplits bool           `wire:"optional,3"`
 	Losses      []Loss         `wire:"optional,4"` // all of them; none: as before
+	Eras        *eraList       `wire:"optional,7"` // nil: as before
 }
 
 // exceptionEdit replaces the exceptions of some CRUSH inputs.
@@ -53,7 +54,7 @@ func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	if changes.Losses || m.UsesCompression() {
 		level = wire.Level4
 	}
-	if slices.ContainsFunc(changes.PGs, func(pg wire.PGID) bool { return m.PGs[pg].Former != nil }) || len(m.Refusers()) > 0 {
+	if slices.ContainsFunc(changes.PGs, func(pg wire.PGID) bool { return m.PGs[pg].Former != nil }) || len(m.Refusers()) > 0 || changes.Eras {
 		level = wire.Level7
 	}
 	return m.EncodeChanges(changes, level)
@@ -67,6 +68,9 @@ func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
 	}
 	if level >= wire.Level4 && c.Losses {
 		d.Losses = m.Losses
+	}
+	if level >= wire.Level7 && c.Eras {
+		d.Eras = &eraList{Eras: m.Eras}
 	}
 	if c.Hierarchy || len(c.Excepted) > 0 {
 		d.setCrush(m.Crush, c, level)
@@ -119,6 +123,9 @@ func (m *OSDMap) ApplyDelta(b []byte) (*OSDMap, error) {
 	n.DeferSplits = m.DeferSplits || d.DeferSplits
 	if len(d.Losses) > 0 {
 		n.Losses = d.Losses
+	}
+	if d.Eras != nil {
+		n.Eras = d.Eras.Eras
 	}
 	if d.Crush != nil {
 		n.Crush = *d.Crush

@@ -42,6 +42,7 @@ type osdMapRecord struct {
 	FenceFloor  wire.Epoch `wire:"optional,3"`
 	DeferSplits bool       `wire:"optional,3"`
 	Losses      []Loss     `wire:"optional,4"`
+	Eras        []Era      `wire:"optional,7"`
 }
 
 // WireVersion: 2 since pools say how many PGs they are to have, 3 since they may be removed.
@@ -119,7 +120,7 @@ func encode(rec any) []byte {
 // Encode gives the bytes of m; equal maps have equal bytes.
 func (m *OSDMap) Encode() []byte {
 	rec := osdMapRecord{Epoch: m.Epoch, Cluster: m.Cluster, Crush: m.Crush, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone, FenceFloor: m.FenceFloor,
-		DeferSplits: m.DeferSplits, Losses: m.Losses}
+		DeferSplits: m.DeferSplits, Losses: m.Losses, Eras: m.Eras}
 	for _, id := range slices.Sorted(maps.Keys(m.Pools)) {
 		rec.Pools = append(rec.Pools, m.Pools[id])
 	}
@@ -148,7 +149,7 @@ func DecodeOSDMap(b []byte) (*OSDMap, error) {
 		return nil, fmt.Errorf("osdmap: %w", err)
 	}
 	m := (&OSDMap{Epoch: rec.Epoch, Cluster: rec.Cluster, Crush: rec.Crush, Full: rec.Full, NearFull: rec.NearFull, LastGone: rec.LastGone, FenceFloor: rec.FenceFloor,
-		DeferSplits: rec.DeferSplits, Losses: rec.Losses}).Clone()
+		DeferSplits: rec.DeferSplits, Losses: rec.Losses, Eras: rec.Eras}).Clone()
 	for _, p := range rec.Pools {
 		m.Pools[p.ID] = p
 	}
@@ -223,6 +224,9 @@ func (m *OSDMap) checkOutline() error {
 		if o.ID != id || id < 0 || id >= maxOSDs || o.BootEpoch > m.Epoch || len(o.Addr) > maxString || o.Reweight > crush.One {
 			return fmt.Errorf("osdmap %d: entry of osd.%d makes no sense", m.Epoch, id)
 		}
+	}
+	if err := m.checkEras(); err != nil {
+		return err
 	}
 	return m.checkLosses()
 }

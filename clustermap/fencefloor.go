@@ -12,6 +12,7 @@ func (m *OSDMap) EncodeFor(level wire.Level) []byte {
 	if level < wire.Level7 {
 		known.PGs = withoutFormer(m.PGs)
 		known.OSDs = m.withoutRefusals()
+		known.Eras = nil
 	}
 	if level < wire.Level4 {
 		known.Losses = nil

@@ -27,6 +27,8 @@ type OSDMap struct {
 	DeferSplits bool
 	// Losses is shared with other maps, so it is replaced and never changed in place.
 	Losses []Loss `json:",omitempty"`
+	// Eras says who has made the latest epochs, the oldest first. It is shared like Losses.
+	Eras []Era `json:",omitempty"`
 
 	// placer is what UpSet needs of Crush, made once; shared by copies of the map that have
 	// the same Crush. Nil in a literal: made for each call.

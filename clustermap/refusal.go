@@ -9,10 +9,11 @@ import (
 
 // Lacks reports whether m cannot be a later state of a map in which an OSD has seen something.
 func (m *OSDMap) Lacks(seen wire.SeenInMap) bool {
-	return m.Epoch < seen.Epoch || m.PGs[seen.PG].Interval < seen.Interval && !m.PoolGone(seen.PG.Pool)
+	return m.Epoch < seen.Epoch || m.contradicts(seen.Epoch, seen.MadeBy) ||
+		m.PGs[seen.PG].Interval < seen.Interval && !m.PoolGone(seen.PG.Pool)
 }
 
-// Refusers lists the OSDs that have proved that the monitors have gone back to an earlier state. Any PG
+// Refusers lists the OSDs that have proved that their history of the map is not the monitors'. Any PG
 // may then be outdated, so none is served while there are any (docs/internals/replication.md, R14).
 func (m *OSDMap) Refusers() (ids []wire.OSDID) {
 	for id, o := range m.OSDs {

@@ -92,20 +92,19 @@ func TestARestoreContinuesFromTheOSDThatRefusesTheMap(t *testing.T) {
 	c.Stop()
 	sh(t, c.Dir, `cp -a mon.a osd.0 osd.1 "$1"`, images)
 	c.Start()
-	c.Must("pool", "create", "extra", "size=3", "pg_num=1")
 	rewriteF(t, c, "new")
 	c.Stop()
 	sh(t, c.Dir, `rm -r mon.a osd.0 osd.1; mv "$1"/* .`, images)
 
 	monitor := startDaemon(t, c, "mon.a")
-	for range 6 { // the epochs of this monitor overtake those that osd.2 has seen
+	for range 6 { // the epochs and intervals of this monitor overtake those that osd.2 has seen
 		stop := startDaemon(t, c, "osd.0")
 		saysEventually(t, c, []string{"osd.0    up"}, "status")
 		stop()
 	}
 	first, second := startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.1")
-	refuses(t, c, []string{"mon restore"}, "osd", "--id", "2", "--data", filepath.Join(c.Dir, "osd.2"))
-	saysEventually(t, c, []string{"osd.2 has seen changes that the monitors have forgotten"}, "pg", "ls")
+	refuses(t, c, []string{"the monitors have probably gone back"}, "osd", "--id", "2", "--data", filepath.Join(c.Dir, "osd.2"))
+	saysEventually(t, c, []string{"osd.2 has seen changes that the monitors lack"}, "pg", "ls")
 	refuses(t, c, []string{"OSD_REFUSES_MAP", "keep its disk"}, "health")
 
 	c.Must("mon", "backup", backup)
@@ -115,6 +114,35 @@ func TestARestoreContinuesFromTheOSDThatRefusesTheMap(t *testing.T) {
 	c.Start()
 	c.AwaitClean()
 	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))
+}
+
+func TestAnOSDThatHasRunUnderAnOldMonitorIsNamedAndGivenUp(t *testing.T) {
+	c := withOnePG(t)
+	aside := t.TempDir()
+	c.Stop()
+	sh(t, c.Dir, `cp -a mon.a osd.2 "$1"`, aside)
+	c.Start()
+	rewriteF(t, c, "new")
+	c.Stop()
+	sh(t, c.Dir, `mv mon.a "$1/real"; rm -r osd.2; mv "$1/mon.a" "$1/osd.2" .`, aside)
+	monitor, stray := startDaemon(t, c, "mon.a"), startDaemon(t, c, "osd.2")
+	saysEventually(t, c, []string{"osd.2    up"}, "status")
+	stopAll(stray, monitor)
+	sh(t, c.Dir, `rm -r mon.a; mv "$1/real" mon.a`, aside)
+
+	for _, name := range []string{"mon.a", "osd.0", "osd.1", "mds.a"} {
+		startDaemon(t, c, name)
+	}
+	refuses(t, c, []string{"histories differ"}, "osd", "--id", "2", "--data", filepath.Join(c.Dir, "osd.2"))
+	refuses(t, c, []string{"OSD_REFUSES_MAP", "has probably run under a monitor from an old image", "osd rm 2 --force"}, "health")
+	saysEventually(t, c, []string{"2 of 2 PGs with too few replicas"}, "status")
+	c.Must("osd", "rm", "2", "--force")
+	sh(t, c.Dir, `rm -r osd.2/store`)
+	startDaemon(t, c, "osd.2")
+	saysEventually(t, c, []string{"osd.2    up"}, "status")
+	m := c.Mount()
+	awaitRepaired(t, m+"/f", contentOfF("new"))
+	c.Unmount(m)
 }
 
 // The objects of a file are named after its inode number, and may lie in PGs that have lost nothing.

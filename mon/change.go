@@ -70,6 +70,7 @@ var kinds = map[byte]func() Change{
 	61: func() Change { return &LogEvents{} },
 	62: func() Change { return &PGsReopen{} },
 	63: func() Change { return &dataPoolRemove{} },
+	64: func() Change { return &beginLeadership{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

@@ -44,7 +44,7 @@ func (c *OSDBoot) apply(e *edit) error {
 	}
 	old, known := e.old.OSD.OSDs[c.ID]
 	if old.RefusesMap && old.UUID == c.UUID { // the numbers of the map may have overtaken those that it has seen
-		return refuse(EPERM, "osd.%d has seen changes that the monitors have forgotten: stop them and use `capstan mon restore`", c.ID)
+		return refuse(EPERM, "osd.%d has seen changes that the monitors lack: see `capstan health`", c.ID)
 	}
 	if known && old.Up && old.Instance == c.Instance && old.UUID == c.UUID {
 		return nil // asked twice

@@ -117,6 +117,7 @@ type Leader struct {
 	nextPlacement int64 // and decidePlacement
 
 	unixTime int64 // see SetUnixTime
+	identity clustermap.Leadership
 
 	judge   *triage.Judge
 	index   pgIndex
@@ -154,6 +155,7 @@ func (l *Leader) State() State { return l.state }
 func (l *Leader) Step(now int64, ev Event) Effects {
 	l.now = max(l.now, now)
 	l.eff = Effects{}
+	l.announceLeadership()
 	switch ev := ev.(type) {
 	case Tick:
 		l.index.survey()
@@ -364,7 +366,7 @@ func (l *Leader) isCold() bool {
 	}
 	oneDown := l.state.oneServerDown() || l.state.oneDomainDown() // perhaps that of the previous leader: writes must go on
 	for id, o := range l.state.OSD.OSDs {
-		if !o.Up && oneDown {
+		if !o.Up && (oneDown || o.RefusesMap) { // a refuser cannot boot, and leaves its PGs before its removal
 			continue
 		}
 		if o.In && (!o.Up || l.osds[id] == nil || l.osds[id].heardAt == 0) {

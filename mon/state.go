@@ -32,6 +32,8 @@ type State struct {
 
 	Rates *wire.RateLimits // nil until one is set
 
+	leadership clustermap.Leadership // makes the next epoch of the OSDMap
+
 	batch *batchResult // of the last Batch; not part of a snapshot
 }
 
@@ -103,6 +105,8 @@ type edit struct {
 	settings *wire.Settings
 	rates    *wire.RateLimits
 
+	leadership *clustermap.Leadership
+
 	// Within a Batch, old.OSD and osd are the same draft, and base is the map before it.
 	base     *clustermap.OSDMap
 	edited   bool
@@ -147,7 +151,11 @@ func (e *edit) fsMap() *clustermap.FSMap {
 
 func (e *edit) done() State {
 	n := e.old
+	if e.leadership != nil {
+		n.leadership = *e.leadership
+	}
 	if e.osd != nil {
+		e.osd.SetMaker(n.leadership)
 		n.OSD = withoutUnsafe(e.old.OSD, e.osd.Seal(), e.old.finalized())
 	}
 	if e.servers != nil {
@@ -260,11 +268,13 @@ type stateRecord struct {
 	Events *eventlog.Log `wire:"optional,3"`
 
 	Rates *wire.RateLimits `wire:"optional,3"`
+
+	Leadership clustermap.Leadership `wire:"optional,7"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events, Rates: s.Rates})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events, Rates: s.Rates, Leadership: s.leadership})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -276,6 +286,7 @@ func DecodeState(b []byte) (s State, err error) {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
 	s.Level, s.Settings, s.Rates = rec.Level, rec.Settings, rec.Rates
+	s.leadership = rec.Leadership
 	s.Keys, s.Trash, s.Policy, s.Notes = rec.Keys, rec.Trash, rec.Policy, rec.Notes
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)

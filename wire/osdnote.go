@@ -25,6 +25,7 @@ type SeenInMap struct {
 	Epoch    Epoch
 	PG       PGID
 	Interval uint64
+	MadeBy   uint64 // the leadership that has made Epoch; 0: unknown
 }
 
 // WireType implements Message.

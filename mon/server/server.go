@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
@@ -358,6 +359,7 @@ func (d *Daemon) takeOffice() error {
 	d.mu.Unlock()
 	leader := mon.NewLeader(settings, now, d.fsm.now(), fresh) // it indexes all PGs
 	leader.SetAddr(d.info().Addr)
+	leader.SetLeadership(clustermap.Leadership{ID: rand.Uint64(), Began: elected.Unix()})
 	d.mu.Lock()
 	if d.stale.Load() {
 		d.mu.Unlock()

@@ -35,6 +35,9 @@ func (k *mapKeeper) checkMonitors(ctx context.Context) error {
 		}
 		return nil
 	}
+	if saved.Owner.UUID != d.store.UUID() { // the store was replaced, and its history has ended with it
+		return nil
+	}
 	k.last = saved
 	wait, cancel := context.WithTimeout(ctx, staleLeaderWait)
 	defer cancel()

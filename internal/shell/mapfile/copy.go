@@ -3,6 +3,7 @@ package mapfile
 import (
 	"bytes"
 	"fmt"
+	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
@@ -66,12 +67,28 @@ const BehindText = "lacks changes that this OSD has seen"
 // BehindError says that the monitors' map cannot be a later state of the cluster than an OSD's copy.
 type BehindError struct {
 	Lacks       wire.SeenInMap
-	have, saved wire.Epoch
+	have, saved *clustermap.OSDMap
 }
 
 func (e *BehindError) Error() string {
-	return fmt.Sprintf("the monitors' map (epoch %d) %s (epoch %d): "+
-		"they run on an old or empty store; stop them and use `capstan mon restore`", e.have, BehindText, e.saved)
+	return fmt.Sprintf("the monitors' map (epoch %d) %s (epoch %d): %s", e.have.Epoch, BehindText, e.saved.Epoch, e.cause())
+}
+
+// cause says which side has gone back to an earlier state. That side has used an epoch for the second
+// time, so its leader is the later one, unless a clock was wrong.
+func (e *BehindError) cause() string {
+	first, forked := e.have.ForkFrom(e.saved)
+	if !forked {
+		return "they probably run on an old or empty store, and need `capstan mon restore`"
+	}
+	monitors, own := e.have.MadeBy(first).Began, e.saved.MadeBy(first).Began
+	guess := "the monitors have probably gone back to an old store"
+	if own > monitors {
+		guess = "this OSD has probably run under a monitor from an old image"
+	}
+	date := func(unix int64) string { return time.Unix(unix, 0).UTC().Format(time.RFC3339) }
+	return fmt.Sprintf("the histories differ from epoch %d on, the monitors' under a leader of %s and the OSD's under a leader of %s, so %s",
+		first, date(monitors), date(own), guess)
 }
 
 // CheckSuccessor returns a *BehindError if m cannot be a later state of the cluster than c. Acting on such
@@ -80,13 +97,17 @@ func (c Copy) CheckSuccessor(m *clustermap.OSDMap) error {
 	if c.OSD == nil {
 		return nil
 	}
+	seen := wire.SeenInMap{Epoch: c.OSD.Epoch, MadeBy: c.OSD.MadeBy(c.OSD.Epoch).ID}
 	for _, id := range m.ChangesSince(c.OSD).PGs {
-		if seen := (wire.SeenInMap{Epoch: c.OSD.Epoch, PG: id, Interval: c.OSD.PGs[id].Interval}); m.Lacks(seen) {
-			return &BehindError{Lacks: seen, have: m.Epoch, saved: c.OSD.Epoch}
+		inPG := seen
+		inPG.PG = id
+		inPG.Interval = c.OSD.PGs[id].Interval
+		if m.Lacks(inPG) {
+			return &BehindError{Lacks: inPG, have: m, saved: c.OSD}
 		}
 	}
-	if m.Epoch < c.OSD.Epoch {
-		return &BehindError{Lacks: wire.SeenInMap{Epoch: c.OSD.Epoch}, have: m.Epoch, saved: c.OSD.Epoch}
+	if m.Lacks(seen) {
+		return &BehindError{Lacks: seen, have: m, saved: c.OSD}
 	}
 	return nil
 }

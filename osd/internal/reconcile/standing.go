@@ -149,7 +149,7 @@ func (s *Standing) Outdated() bool {
 // Explain says whom an outdated PG waits for, and why.
 func (s *Standing) Explain() string {
 	if s.env.MapRefused {
-		return fmt.Sprintf("the operator: osd.%d has seen changes that the monitors have forgotten", s.env.Map.Refusers()[0])
+		return fmt.Sprintf("the operator: osd.%d has seen changes that the monitors lack", s.env.Map.Refusers()[0])
 	}
 	if newer := s.NewerOn(); len(newer) > 0 {
 		return fmt.Sprintf("the operator: osd.%d has acknowledged writes that osd.%d lacks", newer[0], s.env.ID)

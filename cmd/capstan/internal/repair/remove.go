@@ -39,7 +39,7 @@ func checkNotAwaited(m *clustermap.OSDMap, id string) error {
 		switch {
 		case strconv.Itoa(int(o.ID)) != id:
 		case o.RefusesMap:
-			return fmt.Errorf("osd.%s has seen changes that the monitors have forgotten: "+
+			return fmt.Errorf("osd.%s has seen changes that the monitors lack: "+
 				"see `capstan health`, or add --force to give up what only it has", id)
 		case awaiting[o.ID] > 0:
 			return fmt.Errorf("osd.%s may have the newest copy of %d PGs: start it, or add --force if its disk is dead", id, awaiting[o.ID])

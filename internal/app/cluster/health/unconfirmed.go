@@ -21,11 +21,8 @@ func refusesMap(o clustermap.OSD, note mon.OSDNote) bool {
 // awaitedWarnings names the OSDs that may have newer data than the running ones (R13, R14).
 func awaitedWarnings(om *clustermap.OSDMap, notes map[wire.OSDID]mon.OSDNote) (out []Warning) {
 	for _, id := range om.OSDIDs() {
-		if name := fmt.Sprintf("osd.%d", id); refusesMap(om.OSDs[id], notes[id]) {
-			do := fmt.Sprintf("keep its disk; stop all servers, and use `capstan mon restore` with its file `maps`; "+
-				"or give up what only it has, with `capstan osd rm %d --force`", id)
-			out = append(out, warn("OSD_REFUSES_MAP", name, do,
-				"%s has seen changes that the monitors have forgotten, so the running OSDs may have outdated data", name))
+		if refusesMap(om.OSDs[id], notes[id]) {
+			out = append(out, refusalWarning(id, notes[id]))
 		}
 	}
 	awaiting := om.AwaitingPGs()
@@ -35,6 +32,20 @@ func awaitedWarnings(om *clustermap.OSDMap, notes map[wire.OSDID]mon.OSDNote) (o
 			"%d PGs have gone on with a restarted OSD alone, and %s may have a newer copy", awaiting[id], name))
 	}
 	return out
+}
+
+// refusalWarning describes both sides, since either may be the one that has come back from an image.
+func refusalWarning(id wire.OSDID, note mon.OSDNote) Warning {
+	name, evidence := fmt.Sprintf("osd.%d", id), ""
+	if _, rest, found := strings.Cut(note.StartError, mapfile.BehindText); found {
+		_, cause, _ := strings.Cut(rest, ": ")
+		evidence = "; " + name + " says: " + cause
+	}
+	do := fmt.Sprintf("keep its disk and all others, and find out which server has come back from an image or an old copy; "+
+		"if it is the server of osd.%[1]d, `capstan osd rm %[1]d --force` gives up what only that OSD has; "+
+		"if it is another, stop all servers, and use `capstan mon restore` with the file `maps` of osd.%[1]d", id)
+	return warn("OSD_REFUSES_MAP", name, do,
+		"%s and the monitors have different histories, and each side may have writes that the other lacks%s", name, evidence)
 }
 
 // endOfWait says how to end the wait for an OSD that may have a newer copy.

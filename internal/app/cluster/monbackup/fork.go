@@ -1,8 +1,10 @@
 package monbackup
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
@@ -20,14 +22,34 @@ func (r *Recovery) noteRefusers(m *clustermap.OSDMap) {
 }
 
 // firstHistory returns the newest maps of the OSDs that have refused the monitors' map, if any have.
-func (r *Recovery) firstHistory() (newest mapfile.Copy, found bool) {
+// It passes over those that the operator leaves out.
+func (r *Recovery) firstHistory(without []string) (newest mapfile.Copy, found bool) {
 	for _, c := range r.copies {
-		if r.refusers[c.Owner] && (!found || c.OSD.Epoch > newest.OSD.Epoch) {
+		wanted := r.refusers[c.Owner] && !isNamed(fmt.Sprintf("osd.%d", c.Owner.ID), without)
+		if wanted && (!found || c.OSD.Epoch > newest.OSD.Epoch) {
 			newest = c
 			found = true
 		}
 	}
 	return newest, found
+}
+
+// checkKnowsAll fails if a refuser's map lacks OSDs of the monitors' history. It may then stem from an
+// early image of one server, and to continue it would drop all that the real cluster has stored since.
+func (r *Recovery) checkKnowsAll(first mapfile.Copy, without []string) error {
+	var unknown []string
+	for _, c := range r.copies {
+		name := fmt.Sprintf("osd.%d", c.Owner.ID)
+		if first.OSD.StoreGone(c.Owner) && !isNamed(name, without) && !slices.Contains(unknown, name) {
+			unknown = append(unknown, name)
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	return fmt.Errorf("osd.%d has refused the monitors' map, but its own map does not know %s, so it may stem from an old image: "+
+		"pass --without osd.%[1]d to keep the monitors' history; or pass --without %[2]s, which gives up what only those have",
+		first.Owner.ID, strings.Join(unknown, ","))
 }
 
 // rejoin returns the maps of the first history, with numbers that neither history has exceeded. The OSDs

@@ -97,12 +97,15 @@ func (r *Recovery) causes(names []string) string {
 	return lines.String()
 }
 
+// isNamed reports whether a list has an OSD's name, or its number.
+func isNamed(name string, list []string) bool {
+	return slices.Contains(list, name) || slices.Contains(list, strings.TrimPrefix(name, "osd."))
+}
+
 // State returns the state to restart from. Every missing OSD must be named in without, since it
 // may be the only one that knows of later writes.
 func (r *Recovery) State(without []string) (mon.State, error) {
-	missing := slices.DeleteFunc(r.Missing(), func(name string) bool {
-		return slices.Contains(without, name) || slices.Contains(without, strings.TrimPrefix(name, "osd."))
-	})
+	missing := slices.DeleteFunc(r.Missing(), func(name string) bool { return isNamed(name, without) })
 	if len(missing) > 0 {
 		return mon.State{}, fmt.Errorf("the maps of %s are missing, and may be newer than epoch %d: "+
 			"copy the file %q from each one's data directory and pass it with --maps; "+
@@ -111,9 +114,13 @@ func (r *Recovery) State(without []string) (mon.State, error) {
 	}
 	s, mons := r.state, *r.state.Mon
 	s.OSD, s.FS, s.Mon = s.OSD.Clone(), s.FS.Clone(), &mons
-	if first, forked := r.firstHistory(); forked {
+	if first, forked := r.firstHistory(without); forked {
+		if err := r.checkKnowsAll(first, without); err != nil {
+			return mon.State{}, err
+		}
 		s.OSD, s.FS = r.rejoin(first)
 	}
+	s.OSD.Eras = nil // the restored map succeeds every history, also that of an OSD that was left out
 	s.OSD.Epoch += epochGap
 	s.FS.Epoch += epochGap
 	s.Mon.Epoch += epochGap

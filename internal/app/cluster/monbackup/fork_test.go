@@ -1,0 +1,60 @@
+package monbackup
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// afterEarlyImage returns the copies of two OSDs. osd.0 has run under an image from before osd.1 joined,
+// and has then refused the map.
+func afterEarlyImage(t *testing.T) (*Recovery, []mapfile.Copy) {
+	s := mon.Empty()
+	image, cluster := s.OSD.Next(), s.OSD.Next()
+	image.SetMaker(clustermap.Leadership{ID: 1, Began: 200})
+	image.OSDs[0] = clustermap.OSD{ID: 0, UUID: wire.UUID{1}}
+	cluster.SetMaker(clustermap.Leadership{ID: 2, Began: 100})
+	cluster.OSDs[0] = clustermap.OSD{ID: 0, UUID: wire.UUID{1}, RefusesMap: true}
+	cluster.OSDs[1] = clustermap.OSD{ID: 1, UUID: wire.UUID{2}}
+	s.OSD = cluster
+	copies := []mapfile.Copy{
+		{Owner: wire.Member{ID: 0, UUID: wire.UUID{1}}, OSD: image, FS: s.FS},
+		{Owner: wire.Member{ID: 1, UUID: wire.UUID{2}}, OSD: cluster, FS: s.FS},
+	}
+	r := NewRecovery(s)
+	for _, c := range copies {
+		if err := r.Add(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return r, copies
+}
+
+func TestARestoreDoesNotContinueAnEarlyImageUnasked(t *testing.T) {
+	r, copies := afterEarlyImage(t)
+	if err := copies[0].CheckSuccessor(copies[1].OSD); err == nil || !strings.Contains(err.Error(), "this OSD has probably run under") {
+		t.Errorf("the refusal is %v", err)
+	}
+	if _, err := r.State(nil); err == nil || !strings.Contains(err.Error(), "does not know osd.1") {
+		t.Errorf("the restore answers %v", err)
+	}
+}
+
+func TestEveryOSDAcceptsARestoredMapWhicheverSideIsKept(t *testing.T) {
+	for without, osds := range map[string]int{"osd.0": 2, "osd.1": 1} {
+		r, copies := afterEarlyImage(t)
+		s, err := r.State([]string{without})
+		if err != nil || len(s.OSD.OSDs) != osds {
+			t.Fatalf("without %s, the map is %+v: %v", without, s.OSD, err)
+		}
+		for _, c := range copies {
+			if err := c.CheckSuccessor(s.OSD); err != nil {
+				t.Errorf("without %s, osd.%d refuses: %v", without, c.Owner.ID, err)
+			}
+		}
+	}
+}
