@@ -24,7 +24,7 @@ func (w *World) drain() {
 	w.mon.now(&mon.OSDPlace{ID: n.id, In: o.In, Reweight: 0})
 	var look func()
 	look = func() {
-		if !n.gone && !w.named(n) {
+		if !n.gone && !w.named(n) && !w.hasLastGoodPiece(n) {
 			w.log("the operator stops osd.%d", n.id)
 			n.gone = true
 			n.crash()
@@ -50,6 +50,25 @@ func (w *World) named(n *node) bool {
 		}
 	}
 	return w.coded.holds(n)
+}
+
+// hasLastGoodPiece reports whether n has a piece that has rotted on all members. `osd rm` has the new
+// copies read back, and refuses meanwhile (replication.md, R12).
+func (w *World) hasLastGoodPiece(n *node) bool {
+	for pg, cfg := range w.mon.M.PGs {
+		members := w.membersOf(cfg)
+		for _, member := range members {
+			for _, ob := range member.store.ListObjects(pg, "", 1000) {
+				for _, p := range badPieces(member.store, pg, ob.Name) {
+					holds := func(x *node) bool { return p.goodIn(x.store, ob.Version) }
+					if holds(n) && !slices.ContainsFunc(members, holds) {
+						return true
+					}
+				}
+			}
+		}
+	}
+	return false
 }
 
 // undrained says what the operator still waits for.
