@@ -73,7 +73,7 @@ func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
 	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
 
 	older, oldest := startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.2")
-	saysEventually(t, c, []string{"2 PGs have gone on with a restarted OSD alone, and osd.1 may have"}, "status")
+	saysEventually(t, c, []string{"2 PGs have gone on with only restarted OSDs, and osd.1 may have"}, "status")
 	refuses(t, c, []string{"newest copy of 2 PGs", "--force"}, "osd", "rm", "1")
 
 	newer := startDaemon(t, c, "osd.1")

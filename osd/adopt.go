@@ -20,6 +20,7 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	wasPrimary, couldRead, oldMembers := p.primary(), p.leases.HoldsRead(), s.InSync
 	if p.learner.Complete() {
 		p.standing.Agreed()
+		p.standing.Vouch()
 	}
 	p.standing.NoteDepartures(cfg)
 	s.Adopt(cfg)
@@ -105,7 +106,7 @@ func (p *pg) tryActivate() {
 		return
 	}
 	p.set.Active = true
-	p.standing.Activated()
+	p.peering.Activated()
 	p.leases.Use()
 	p.advance(wire.NoOSD)
 	p.resumeWaiting()

@@ -129,7 +129,7 @@ func (p *pg) onAck(from wire.OSDID, m *wire.ReplAck) {
 			return
 		}
 	case m.Confirm:
-		if p.peering.Confirm(q, m.Version) {
+		if p.peering.Confirm(q, m) {
 			p.tryActivate()
 			p.advance(wire.NoOSD)
 			return

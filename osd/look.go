@@ -122,7 +122,7 @@ func (p *pg) peeringOn() (out []WaitOn) {
 	if p.standing.Outdated() {
 		return []WaitOn{{"op", wire.NoOSD, p.standing.Explain()}}
 	}
-	if p.standing.LacksMark() && len(p.set.InSync) == 1 {
+	if p.standing.LacksMark() && p.peering.Done() {
 		return []WaitOn{{"monitors", wire.NoOSD, fmt.Sprintf("the monitors to mark pg %v as unconfirmed", p.id)}}
 	}
 	for _, q := range p.set.Peers {

@@ -146,7 +146,7 @@ func (p *pg) state() PGState {
 				wait("osd.%d (%s) to reconcile to %v", q.ID, up, p.log.Last())
 			}
 		}
-		if p.standing.LacksMark() && len(p.set.InSync) == 1 {
+		if p.standing.LacksMark() && p.peering.Done() {
 			wait("monitors to mark the PG as unconfirmed")
 		}
 		if s.LeaseGiven > 0 {

@@ -88,6 +88,55 @@ func TestANewerCopyIsFoundAfterTheLogWasTrimmed(t *testing.T) {
 	}
 }
 
+func (w *trio) asksForMark() bool {
+	return slices.ContainsFunc(w.asked, func(p Proposal) bool { return p.Alone != nil })
+}
+
+func TestTwoOlderDisksDoNotConfirmEachOther(t *testing.T) {
+	w := afterPowerCut(t, 2, 0, 1)
+	w.frozen[2] = true
+	w.configure(2, []wire.OSDID{0, 1, 2})
+	former := []clustermap.Former{{Member: w.member(2)}}
+	w.show(formerMap(3, former, []wire.OSDID{0, 1}))
+	if !w.asksForMark() || w.serves() {
+		t.Fatalf("the PG should wait for a mark; the proposals are %+v", w.asked)
+	}
+	marked := []clustermap.Former{{Member: w.member(2), Since: 4, Had: *w.asked[0].Alone}}
+	w.show(formerMap(4, marked, []wire.OSDID{0, 1}))
+	if !w.serves() {
+		t.Fatal("the marked PG should serve")
+	}
+	w.frozen[2] = false
+	w.show(formerMap(5, marked, []wire.OSDID{0, 1}, 2))
+	if s := w.osds[0].Query(w.now)[0]; !slices.Equal(s.NewerOn, []wire.OSDID{2}) || w.at(2, "o") != "new" {
+		t.Errorf("the learner has %q, and the primary reports %+v", w.at(2, "o"), s)
+	}
+}
+
+func TestMembersThatRestartInTurnNeedNoMark(t *testing.T) {
+	w := newTrio(t)
+	w.put("o", "old")
+	w.frozen[2] = true
+	former := []clustermap.Former{{Member: w.member(2)}}
+	for turn, restarts := range []int{0, 1, 0} {
+		w.startFrom(restarts, w.stores[restarts].Image())
+		w.show(formerMap(uint64(2+turn), former, []wire.OSDID{0, 1}))
+		if w.asksForMark() || !w.serves() {
+			t.Fatalf("after the restart of osd.%d, the proposals are %+v", restarts, w.asked)
+		}
+	}
+}
+
+func TestAnIdlePGThatWasWholeAfterAPowerCutNeedsNoMark(t *testing.T) {
+	w := afterPowerCut(t, 2)
+	w.configure(2, []wire.OSDID{0, 1, 2})
+	w.frozen[0] = true
+	w.show(formerMap(3, []clustermap.Former{{Member: w.member(0)}}, []wire.OSDID{1, 2}))
+	if w.asksForMark() {
+		t.Errorf("the proposals are %+v", w.asked)
+	}
+}
+
 func TestANewerCopyIsKeptAlthoughItIsIncomplete(t *testing.T) {
 	w := afterPowerCut(t, 2, 0)
 	former := w.goOnAlone(2)

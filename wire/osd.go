@@ -213,6 +213,8 @@ type ReplAck struct {
 	Copied   bool    // learner: every object compared, none missing, all durable
 	Missing  uint64  // learner: objects that it knows to lack
 	Full     uint8   // how full its store is: 1 for clients, 2 for ranks too
+
+	Restarted bool `wire:"optional,7"` // with Confirm; see Recon
 }
 
 // ReplNack answers a message of an older interval.
@@ -233,6 +235,8 @@ type Recon struct {
 	Sent     int64
 	// Committed lets a member see that its disk has forgotten writes.
 	Committed Version `wire:"optional,6"`
+	// Restarted says that the PG has not been active with the sender's log since the sender started.
+	Restarted bool `wire:"optional,7"`
 }
 
 // ReconState is the answer of a member whose last differs: its log above what it knows committed.

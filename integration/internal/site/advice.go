@@ -140,7 +140,7 @@ func (a *administrator) remember(warnings []health.Warning) {
 
 // replaceIfDamaged replaces a store if health allows it, and the OSD does not start.
 func (a *administrator) replaceIfDamaged(w health.Warning) bool {
-	if !strings.Contains(w.Do, "it can be replaced") {
+	if !strings.Contains(w.Do, "it can be replaced") && !strings.Contains(w.Do, "can never start again, replace its store") {
 		return false
 	}
 	s, o := a.FindOSD(w.Subject)

@@ -197,7 +197,7 @@ func (s *Set) justProposed() bool { return s.proposed && s.SinceProposal() < s.e
 func (s *Set) ProposeAlone(last wire.Version) {
 	if !s.justProposed() {
 		s.propose(Proposal{InSync: s.InSync, Learners: s.Learners, Alone: &last,
-			Reason: fmt.Sprintf("osd.%d has restarted as the last member", s.env.ID)})
+			Reason: fmt.Sprintf("osd.%d has restarted, and so has any other member", s.env.ID)})
 	}
 }
 

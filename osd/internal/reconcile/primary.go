@@ -50,6 +50,7 @@ type Primary struct {
 }
 
 type peerState struct {
+	doubts      bool  // it was last told that this OSD has restarted
 	ahead       bool  // its log ends after this one
 	reading     bool  // objects are being read for it
 	unfixableAt int64 // since when it has needed an object that is damaged here too
@@ -73,9 +74,21 @@ func (p *Primary) Start() {
 func (p *Primary) ask(q *acting.Peer) {
 	e := p.env
 	q.SentAt = e.Now
+	p.peers[q.Index].doubts = p.standing.Restarted()
 	e.Stats.Recons++
 	e.Out.Send(q.ID, &wire.Recon{PG: p.set.PG, Interval: p.set.Interval, Epoch: e.Map.Epoch, Last: p.log.Last(), Sent: e.Now,
-		Committed: p.log.Committed()})
+		Committed: p.log.Committed(), Restarted: p.standing.Restarted()})
+}
+
+// Activated vouches for the members' logs. Otherwise the next primary of an idle PG would take them all
+// for restarted, and await this OSD without need.
+func (p *Primary) Activated() {
+	p.standing.Activated()
+	for _, q := range p.set.Members() {
+		if p.peers[q.Index].doubts {
+			p.ask(q)
+		}
+	}
 }
 
 // Tick asks again, and proposes to drop a member that does not reconcile.
@@ -118,13 +131,16 @@ func (p *Primary) leaveIfBehind() bool {
 	return true
 }
 
-// Confirm takes a member's confirmation that its log ends at v, and reports whether it was new.
-func (p *Primary) Confirm(q *acting.Peer, v wire.Version) bool {
-	if q.Confirmed || !p.sameLog(v) {
+// Confirm takes a member's confirmation that its log ends at m.Version, and reports whether it was new.
+func (p *Primary) Confirm(q *acting.Peer, m *wire.ReplAck) bool {
+	if q.Confirmed || !p.sameLog(m.Version) {
 		return false
 	}
-	q.StartAt(v, p.env.Now)
-	p.standing.compare(v, wire.Version{})
+	q.StartAt(m.Version, p.env.Now)
+	p.standing.compare(m.Version, wire.Version{})
+	if !m.Restarted {
+		p.standing.Vouch()
+	}
 	return true
 }
 

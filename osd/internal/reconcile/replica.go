@@ -39,6 +39,7 @@ type Replica struct {
 	stage      *stage
 	reconciled bool // in this interval; a late ReconFix must not cut the log again
 	confirm    bool // a confirmation is due when the store is idle
+	vouches    bool // the primary vouches for the reconciled log
 	fix        fixRequest
 }
 
@@ -72,6 +73,8 @@ func (r *Replica) NewInterval() { *r = Replica{ReplicaDeps: r.ReplicaDeps, rules
 // Otherwise it sends the uncommitted entries.
 func (r *Replica) OnRecon(m *wire.Recon) {
 	r.Standing.compare(m.Last, m.Committed)
+	r.vouches = r.vouches || !m.Restarted
+	r.takeVouching()
 	switch {
 	case r.reconciled && !r.confirm:
 		if r.Log.Last() == m.Last { // the confirmation was lost
@@ -89,8 +92,18 @@ func (r *Replica) OnRecon(m *wire.Recon) {
 
 func (r *Replica) finish() {
 	r.stage, r.confirm, r.reconciled = nil, true, true
+	r.takeVouching()
 	r.Wake()
 }
+
+func (r *Replica) takeVouching() {
+	if r.reconciled && r.vouches {
+		r.Standing.Vouch()
+	}
+}
+
+// Restarted reports whether nobody has vouched for the log since this OSD started.
+func (r *Replica) Restarted() bool { return r.Standing.Restarted() }
 
 // Reconciled reports whether the log has been made equal to the primary's in this interval.
 func (r *Replica) Reconciled() bool { return r.reconciled }

@@ -27,6 +27,7 @@ type Standing struct {
 
 	current   bool        // the log has every acknowledged write
 	forgotten bool        // it certainly has not
+	vouched   bool        // see Vouch
 	newer     []newerCopy // see NewerOn
 
 	departures []departure
@@ -54,6 +55,7 @@ func NewStanding(e *env.Env, set *acting.Set, log *pglog.Log) *Standing {
 func (s *Standing) Inherit(parent *Standing) {
 	s.current = parent.current
 	s.forgotten = parent.forgotten
+	s.vouched = parent.vouched
 }
 
 // NewInterval is called after the set has adopted one.
@@ -74,6 +76,7 @@ func (s *Standing) Forgot() {
 	}
 	s.env.DiskForgot = true
 	s.current = false
+	s.vouched = false
 	s.forgotten = true
 }
 

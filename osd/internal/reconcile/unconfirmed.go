@@ -9,19 +9,27 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// A last member that has restarted has nobody to compare its log with. Before it serves, it has the
+// If all members of a PG have restarted, all their disks may be older. Before the primary serves, it has the
 // monitors mark the PG as unconfirmed (R13). The mark is in the map, so no disk image can take it back,
 // and every later primary has it.
 
 func (s *Standing) awaited() []clustermap.Former { return s.env.Map.Awaited(s.set.PGConfig) }
 
-// Uncompared reports whether this OSD's log has met no other since the OSD started.
-func (s *Standing) Uncompared() bool { return !s.current }
+// Vouch records that no former member can have a newer copy without being awaited. That holds once the PG
+// has been active with this log, or the log equals that of a member for which it holds.
+func (s *Standing) Vouch() { s.vouched = true }
+
+// Restarted reports whether nobody has vouched for this OSD's log since the OSD started.
+func (s *Standing) Restarted() bool { return !s.vouched }
+
+// Uncompared reports whether this OSD's log has met no other since the OSD started, or only those of
+// members that have restarted too.
+func (s *Standing) Uncompared() bool { return !s.current || !s.vouched }
 
 // LacksMark reports whether the log is uncompared, and the map does not say so for some former member.
 func (s *Standing) LacksMark() bool {
 	unmarked := func(f clustermap.Former) bool { return !f.Covers(s.log.Last()) && !s.env.Map.StoreGone(f.Member) }
-	return !s.current && slices.ContainsFunc(s.set.Former, unmarked)
+	return s.Uncompared() && slices.ContainsFunc(s.set.Former, unmarked)
 }
 
 // EnsureMark reports whether a reconciled primary may become active. If the PG must be marked first, it
@@ -37,6 +45,7 @@ func (s *Standing) EnsureMark() bool {
 // Activated records that the primary serves its log. That confirms the log, unless a former member
 // may still contradict it.
 func (s *Standing) Activated() {
+	s.Vouch()
 	if len(s.awaited()) == 0 {
 		s.Agreed()
 	}

@@ -25,6 +25,8 @@ type Reconciler interface {
 	CancelFix()
 	// TakeConfirmation reports, once, that the reconciled log is durable.
 	TakeConfirmation() bool
+	// Restarted reports whether nobody has vouched for the log since this OSD started.
+	Restarted() bool
 }
 
 // Learner is the recovery of this replica.
@@ -92,7 +94,7 @@ func (r *Replica) Flush() {
 		return
 	}
 	m := &wire.ReplAck{PG: r.Set.PG, Interval: r.Set.Interval, Version: r.Log.Durable(), Sent: r.leaseReq,
-		Full: r.Fullness(), Confirm: confirm}
+		Full: r.Fullness(), Confirm: confirm, Restarted: confirm && r.Reconciler.Restarted()}
 	if !confirm {
 		m.Gap, m.Copied, m.Missing = r.gap, r.Learner.Complete(), uint64(r.Learner.Missing())
 		r.gap = false

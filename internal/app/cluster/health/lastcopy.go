@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"net"
 	"slices"
 )
 
@@ -9,24 +10,52 @@ import (
 func (s *Status) adviseOnDisks() {
 	advice := "; if its store is damaged, it can be replaced: every PG has a copy on a running OSD" +
 		" (remove the directory `store` in its data directory, after `capstan osd wipe DEVICE` for a raw disk)"
+	lastResort := "; only if the OSD can never start again, replace its store to end their wait"
 	if reason := s.whyDisksAreNeeded(); reason != "" {
+		lastResort = ""
 		advice = "; keep its disk, which may have the last copy of some data: " + reason
 	}
 	awaited := map[string]bool{}
 	for id := range s.maps.OSD.AwaitingPGs() {
 		awaited[fmt.Sprintf("osd.%d", id)] = true
 	}
+	missingWith := s.monitorsMissingWith()
 	for _, list := range [][]Warning{s.Warnings, s.ofMaps} {
 		for i, w := range list {
 			switch {
 			case w.Code != "OSD_DOWN":
 			case awaited[w.Subject]:
-				list[i].Do += "; keep its disk, which may have the newest copy of some PGs"
+				list[i].Do += "; keep its disk, which may have the newest copy of some PGs" + lastResort
+			case missingWith[w.Subject] != "":
+				list[i].Do += "; keep its disk, which has not been compared since " + missingWith[w.Subject] + " went missing with it"
 			default:
 				list[i].Do += advice
 			}
 		}
 	}
+}
+
+// monitorsMissingWith names, for each OSD, a monitor on its host that is not in the quorum. The two may
+// have seen changes that the other monitors have forgotten (R14).
+func (s *Status) monitorsMissingWith() map[string]string {
+	missing := map[string]string{}
+	for _, m := range s.Mons {
+		if m.State != MonSilent && m.State != MonAlone {
+			continue
+		}
+		for id, o := range s.maps.OSD.OSDs {
+			if onOneHost(o.Addr, m.Addr) {
+				missing[fmt.Sprintf("osd.%d", id)] = m.Name
+			}
+		}
+	}
+	return missing
+}
+
+func onOneHost(a, b string) bool {
+	hostA, _, errA := net.SplitHostPort(a)
+	hostB, _, errB := net.SplitHostPort(b)
+	return errA == nil && errB == nil && hostA == hostB
 }
 
 // whyDisksAreNeeded names data that the running OSDs lack, or is empty. The answer holds for all OSDs
@@ -47,7 +76,7 @@ func (s *Status) whyDisksAreNeeded() string {
 		}
 	}
 	if s.uncompared > 0 {
-		return fmt.Sprintf("%d PGs have not been compared since their running OSD started; "+
+		return fmt.Sprintf("%d PGs have not been compared since their running OSDs started; "+
 			"if this disk is dead, replacing it ends their wait", s.uncompared)
 	}
 	if why := WhyShardsAreAwaited(om); why != "" {

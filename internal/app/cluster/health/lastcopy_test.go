@@ -21,6 +21,9 @@ func TestADiskIsReplaceableOnlyIfRunningOSDsHaveAllData(t *testing.T) {
 	awaited := func(s *Status) {
 		s.maps.OSD.PGs[wire.PGID{}] = clustermap.PGConfig{InSync: []clustermap.Member{{ID: 1}}, Former: []clustermap.Former{{Since: 3}}}
 	}
+	silentMonitor := func(addr string) func(*Status) {
+		return func(s *Status) { s.Mons = []MonStatus{{Name: "mon.a", Addr: addr, State: MonSilent}} }
+	}
 	const keep, replace = "keep its disk", "can be replaced"
 	for name, c := range map[string]struct {
 		change func(*Status)
@@ -33,6 +36,8 @@ func TestADiskIsReplaceableOnlyIfRunningOSDsHaveAllData(t *testing.T) {
 		"the other has restarted": {func(s *Status) { s.addStanding("0.0", s.maps.OSD.PGs[wire.PGID{}], standing{Uncompared: true}) }, keep},
 		"a PG awaits it":          {awaited, keep},
 		"an OSD refuses the map":  {func(s *Status) { s.Warnings = append(s.Warnings, Warning{Code: "OSD_REFUSES_MAP"}) }, keep},
+		"its monitor is missing":  {silentMonitor("127.0.0.2:6789"), keep},
+		"another host's monitor":  {silentMonitor("127.0.0.3:6789"), replace},
 		"enough shards":           {coded(true, 0), replace},
 		"too few shards":          {coded(true, -1), keep},
 		"uncounted shards":        {coded(false, 0), keep},
@@ -40,7 +45,7 @@ func TestADiskIsReplaceableOnlyIfRunningOSDsHaveAllData(t *testing.T) {
 		down := Warning{Code: "OSD_DOWN", Subject: "osd.0"}
 		s := &Status{Warnings: []Warning{down}, ofMaps: []Warning{down}}
 		s.maps.OSD = &clustermap.OSDMap{
-			OSDs: map[wire.OSDID]clustermap.OSD{0: {}, 1: {ID: 1, Up: true}},
+			OSDs: map[wire.OSDID]clustermap.OSD{0: {Addr: "127.0.0.2:6800"}, 1: {ID: 1, Up: true}},
 			PGs:  map[wire.PGID]clustermap.PGConfig{{}: {InSync: []clustermap.Member{{ID: 0}, {ID: 1}}}},
 		}
 		c.change(s)

@@ -123,7 +123,6 @@ func fetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if err := s.fetchCoding(ctx, m, dump); err != nil {
 		return nil, err
 	}
-	s.adviseOnDisks()
 	if dump, err = connect.MonCommand(ctx, m, "osd", "df"); err != nil {
 		return nil, err
 	}
@@ -138,6 +137,7 @@ func fetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	}
 	s.maps.Mons = m.MonMap().Mons
 	s.addMons(askMons(ctx, e, m.MonMap()))
+	s.adviseOnDisks()
 	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), e.Conf.Secure()) {
 		s.warn(w)
 	}

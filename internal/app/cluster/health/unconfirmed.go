@@ -29,7 +29,7 @@ func awaitedWarnings(om *clustermap.OSDMap, notes map[wire.OSDID]mon.OSDNote) (o
 	for _, id := range slices.Sorted(maps.Keys(awaiting)) {
 		name := fmt.Sprintf("osd.%d", id)
 		out = append(out, warn("PG_UNCONFIRMED", name, endOfWait(id),
-			"%d PGs have gone on with a restarted OSD alone, and %s may have a newer copy", awaiting[id], name))
+			"%d PGs have gone on with only restarted OSDs, and %s may have a newer copy", awaiting[id], name))
 	}
 	return out
 }
