@@ -21,5 +21,8 @@ func (m *FSMap) EncodeFor(level wire.Level) []byte {
 		known.AddedPools = nil
 	}
 	known.Snapshots = m.Snapshots && level >= wire.Level3
+	if level < wire.Level7 {
+		known.Ranks = withoutRejections(m.Ranks)
+	}
 	return known.Encode()
 }

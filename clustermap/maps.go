@@ -162,6 +162,9 @@ type RankInfo struct {
 	FencedAt  wire.Epoch // OSDMap epoch that fences the holder before: barrier of every read (6)
 	LeaseWait bool       // the holder before did not end cleanly: wait its lease out (rule LS)
 	InoRanges []uint64   // ranges of numbers this rank owns
+
+	// Rejected is set by a revival, and cleared when the next holder has evicted the mounts and is active.
+	Rejected Rejection `wire:"optional,7" json:",omitempty"`
 }
 
 // DaemonInfo is an MDS daemon.

@@ -3,6 +3,7 @@ package mds
 import (
 	"cmp"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
@@ -24,6 +25,8 @@ type Config struct {
 	Barrier      wire.Epoch // OSDMap epoch of all object operations at the start
 	Epoch        wire.Epoch // FSMap epoch of the assignment: upper half of tickets (4.13)
 	QuietUntil   int64      // nothing is answered before (rule LS); monotonic ns
+
+	Rejected clustermap.Rejection // what the sessions in the journal may cache of a copy that a revival has discarded
 
 	ValidityNs, RevokeNs int64 // V, R (4.7); 0: 15 s, 10 s
 	GraceNs              int64 // G, how long a rank that was replaced may go on answering (LS); 0: 3 s

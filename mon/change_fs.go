@@ -116,6 +116,7 @@ func (c *MDSState) apply(e *edit) error {
 		in.Daemon = clustermap.DaemonInfo{}
 	case clustermap.RankActive:
 		in.Created = true
+		in.Rejected = clustermap.RejectedNothing
 	}
 	in.State = c.State
 	e.fsMap().Ranks[c.Rank] = in

@@ -19,6 +19,22 @@ type PGRevive struct {
 	// Salvaged: members run, and one of them may be the heir. The store of the last has lost a part of the
 	// PG, or the PG is outdated.
 	Salvaged bool `wire:"optional,6"`
+	// Rejects says that ranks and mounts may have used a history of the PG that the heir does not share.
+	Rejects bool `wire:"optional,7"`
+}
+
+// revival is the change for `pg revive`.
+func (l *Leader) revival(pg wire.PGID, heir clustermap.Member) (*PGRevive, error) {
+	m, fs := l.state.OSD, l.state.FS
+	cfg := m.PGs[pg]
+	c := &PGRevive{PG: pg, Interval: cfg.Interval, Heir: heir, Checked: m.Epoch, Salvaged: l.onlySalvaged(pg) || l.outdated(pg)}
+	rejects := !cfg.Has(heir) && (l.outdated(pg) || m.Awaits(cfg, heir.ID))
+	c.Rejects = rejects && l.state.keepsFormer()
+	if rejects && !c.Rejects && pg.Pool == fs.MetaPool && len(fs.Daemons()) > 0 {
+		return nil, refuse(EPERM, "pg %v: the metadata daemons would go on with the rejected copy, because the upgrade is not finalized; "+
+			"unmount everywhere, and stop them first (`capstan server stop-mds --all`)", pg)
+	}
+	return c, nil
 }
 
 // onlySalvaged reports whether a PG's last member has said that its store has lost a part of the PG.
@@ -50,5 +66,39 @@ func (c *PGRevive) apply(e *edit) error {
 		return refuse(EAGAIN, "osd.%d is not up with store %v", c.Heir.ID, c.Heir.UUID)
 	}
 	e.osdMap().SetPG(c.PG, clustermap.PGConfig{Interval: cfg.Interval + 1, Primary: c.Heir.ID, InSync: []clustermap.Member{c.Heir}})
+	switch fs := e.old.FS; {
+	case c.Rejects && c.PG.Pool == fs.MetaPool:
+		e.restartRanks(clustermap.RejectedMetadata, fmt.Sprintf("pg %v was revived", c.PG))
+	case c.Rejects && fs.IsDataPool(c.PG.Pool):
+		e.restartRanks(clustermap.RejectedData, fmt.Sprintf("pg %v was revived", c.PG))
+	}
 	return e.closePG(c.PG, c.Checked)
+}
+
+// restartRanks fences every metadata daemon that may remember a rejected copy, in the epoch of the revival. So
+// none of their waiting writes reaches the chosen copy. The next holders of the ranks evict the mounts.
+func (e *edit) restartRanks(rejected clustermap.Rejection, reason string) {
+	fs := e.fsMap()
+	for _, rank := range sortedKeys(fs.Ranks) {
+		in := fs.Ranks[rank]
+		if holder := in.Daemon.Instance; !holder.IsZero() {
+			e.fence(&in, holder, reason)
+			in.State = clustermap.RankFailed
+			in.Daemon = clustermap.DaemonInfo{}
+		}
+		if in.State == clustermap.RankDamaged && rejected == clustermap.RejectedMetadata {
+			in.State = clustermap.RankFailed // the chosen copy may have a whole journal
+		}
+		if in.Created && in.State != clustermap.RankStopped {
+			in.Rejected = max(in.Rejected, rejected)
+			in.FencedAt = e.osdMap().Epoch
+		}
+		fs.Ranks[rank] = in
+	}
+	if rejected == clustermap.RejectedMetadata { // standbys follow the journals and the table of snapshots
+		for _, standby := range sortedStandbys(fs) {
+			e.block(standby.Instance, reason, false)
+		}
+		clear(fs.Standbys)
+	}
 }

@@ -186,10 +186,8 @@ var verbs = []verb{
 		o, err := l.osd(strings.TrimPrefix(a[1], "osd."))
 		for _, pg := range m.PGIDs() {
 			if pg.String() == a[0] {
-				heir := clustermap.Member{ID: o.ID, UUID: o.UUID}
-				membersRun := l.onlySalvaged(pg) || l.outdated(pg)
-				return &PGRevive{PG: pg, Interval: m.PGs[pg].Interval, Heir: heir, Checked: m.Epoch, Salvaged: membersRun},
-					cmp.Or(err, l.checkVersionsForLoss())
+				revival, refusal := l.revival(pg, clustermap.Member{ID: o.ID, UUID: o.UUID})
+				return revival, cmp.Or(err, l.checkVersionsForLoss(), refusal)
 			}
 		}
 		return nil, fmt.Errorf("there is no pg %s", a[0])

@@ -137,6 +137,9 @@ func showRevived(cmd *cobra.Command, list []repair.Revived, err error, done, asJ
 		return errors.New("no PG is lost")
 	case !done:
 		return fmt.Errorf("nothing was done; --yes goes on with %d of %d lost PGs", n, len(list))
+	case slices.ContainsFunc(list, func(r repair.Revived) bool { return r.Left != "" && r.Outdated }):
+		return errors.New("some PGs are still outdated: compare the copies of each with `capstan pg copies PG`, " +
+			"and choose one with `capstan pg revive PG osd.N --yes`")
 	case n < len(list):
 		return errors.New("some PGs are still lost: revive them, or give each up by name")
 	}

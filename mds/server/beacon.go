@@ -295,7 +295,7 @@ func (d *Daemon) makeRank(rank wire.Rank, in clustermap.RankInfo, at int64) {
 	d.rank = newRank(mds.Config{
 		Rank: rank, Instance: d.self.Instance, Incarnation: journal.Incarnation(in.Assigned),
 		MetaPool: f.MetaPool, DataPool: f.DataPool, ObjectSize: d.cfg.ObjectSize, InlineMax: d.cfg.InlineMax, Create: !in.Created, InoRanges: ranges,
-		Barrier: max(barrier, o.Epoch), Epoch: in.Assigned, QuietUntil: d.quiet,
+		Barrier: max(barrier, o.Epoch), Epoch: in.Assigned, QuietUntil: d.quiet, Rejected: in.Rejected,
 		ValidityNs: int64(d.cfg.Validity), RevokeNs: int64(d.cfg.Revoke), GraceNs: d.grace(), NestLagNs: int64(d.cfg.RstatLag),
 		FreezeNs: int64(d.cfg.FreezeBudget), ExportNames: d.cfg.FreezeNames, Balance: tuned.balance, BalanceNames: d.cfg.BalanceNames, BalanceNs: int64(d.cfg.BalanceInterval), BalanceGain: d.cfg.BalanceGain, BalanceLoad: d.cfg.BalanceLoad, MixedFormats: !d.upgraded.Load(), LingerNs: 2e6, SafeRideNs: 2e6, CacheBytes: tuned.cacheBytes, MaxCaps: tuned.maxCaps, RootSnapshotsOnly: tuned.rootOnly, DirSplit: d.cfg.DirSplit, MaxFileLocks: d.cfg.MaxFileLocks, LogLevel: mds.LogInfo,
 		Wrong: d.cfg.Wrong, Faults: d.cfg.Faults | seededBugs(), RecoveryNs: int64(d.cfg.RecoveryBudget),

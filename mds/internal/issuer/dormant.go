@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"
@@ -114,7 +115,21 @@ func (c *Caps) contentVersion(in *cache.Inode, s *sessions.Session, shown *wire.
 	if moves := v.Moved().Count; moves > 0 { // a fetch from the old pool may have found its object removed
 		id = binary.BigEndian.AppendUint64(id, moves)
 	}
+	if epoch := lastLoss(c.Env.OSDMap); epoch > 0 { // a revival changes data, but no inode
+		id = binary.BigEndian.AppendUint64(id, uint64(epoch))
+	}
 	times := fnv.New64a()
 	times.Write(id)
 	return times.Sum64()>>1 + v.Change
+}
+
+// lastLoss returns the epoch in which a PG was last revived or given up, or 0.
+func lastLoss(m *clustermap.OSDMap) (epoch wire.Epoch) {
+	if m == nil {
+		return 0
+	}
+	for _, loss := range m.Losses {
+		epoch = max(epoch, loss.Epoch)
+	}
+	return epoch
 }

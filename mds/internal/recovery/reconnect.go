@@ -64,6 +64,7 @@ func (r *Recovery) startReconnect() {
 			r.Sessions.Evict(s, sessions.ReasonFenced)
 		}
 	}
+	r.Sessions.EvictAfterRevival(r.Rejected)
 	r.drainInbox()
 	r.checkWindow()
 }

@@ -91,6 +91,7 @@ type Recovery struct {
 	Stray    func(*cache.Inode) // considers an inode for purging
 
 	Instance wire.Instance
+	Rejected clustermap.Rejection // no session of the journal may reconnect if this is set
 	// With FlushOnly the rank writes the journal to the dirfrags and stops. It reads no directory, so
 	// damage there cannot hinder it. Sessions stay in the journal. No inode number below InoFloor is
 	// allocated afterwards.

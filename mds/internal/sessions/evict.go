@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/sessiontable"
 	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,6 +17,13 @@ const ReasonFenced = "the instance is fenced"
 
 // reasonSuccessor begins the reason of a fence that ends no session. Ranks of every release write it.
 const reasonSuccessor = "its mount process died and has a successor"
+
+const (
+	// reasonOperator begins the reason of a fence that leaves nothing to reclaim.
+	reasonOperator         = "operator"
+	reasonRejectedMetadata = reasonOperator + " has chosen another copy of the metadata"
+	reasonRejectedData     = "another copy of some file data was chosen"
+)
 
 // FencedCaps are the caps that a fence takes back: writes, and reads from the OSDs. The others
 // let the client's kernel answer from its cache, and end only with its silence (K2).
@@ -60,8 +68,24 @@ func (t *Table) EvictedElsewhere(s *Session) bool {
 	return t.Env.Blocklisted(s.Instance) && !strings.HasPrefix(t.Env.OSDMap.Blocklist[s.Instance].Reason, reasonSuccessor)
 }
 
+// EvictAfterRevival evicts the sessions of the journal if they may cache what a revival has rejected. Their
+// reconnect would be believed, and they would keep their caches.
+func (t *Table) EvictAfterRevival(rejected clustermap.Rejection) {
+	why := reasonRejectedData
+	switch rejected {
+	case clustermap.RejectedNothing:
+		return
+	case clustermap.RejectedMetadata:
+		why = reasonRejectedMetadata
+		t.Absences.commit(&record.Claims{Floor: t.Store.Barrier()}) // for the sessions that were fenced before
+	}
+	for _, s := range t.All() {
+		t.Evict(s, why)
+	}
+}
+
 func (t *Table) fencedByOperator(i wire.Instance) bool {
-	return t.Env.OSDMap != nil && strings.HasPrefix(t.Env.OSDMap.Blocklist[i].Reason, "operator")
+	return t.Env.OSDMap != nil && strings.HasPrefix(t.Env.OSDMap.Blocklist[i].Reason, reasonOperator)
 }
 
 // Evictions counts the evicted sessions.

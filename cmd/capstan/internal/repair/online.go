@@ -20,7 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// openForDamage is openStore for the damage commands. It fails if they would wait for a lost PG.
+// openForDamage is openStore for the damage commands. It fails if they would wait for a lost or outdated PG.
 func openForDamage(ctx context.Context, e *connect.Env) (*objectStore, fsck.Params, error) {
 	if id := clientKey(e); id != nil {
 		return nil, fsck.Params{}, fmt.Errorf("permission denied: this takes a key with the role admin, and %q is a client key", id.Name)
@@ -29,24 +29,12 @@ func openForDamage(ctx context.Context, e *connect.Env) (*objectStore, fsck.Para
 	if err != nil {
 		return nil, p, err
 	}
-	if lost := unavailable(s.mon.OSDMap()); len(lost) > 0 {
+	if err := s.refuseIfStuck(ctx, noMember, undecided); err != nil {
 		s.close()
-		return nil, p, fmt.Errorf("%w: %s", ErrPGsLeft, strings.Join(lost, ", "))
+		return nil, p, err
 	}
+	s.needsAllPGs = true
 	return s, p, nil
-}
-
-// ErrPGsLeft says that the objects cannot all be listed.
-var ErrPGsLeft = errors.New("some PGs have no member that is up; start their OSDs, or revive or give up those PGs")
-
-// unavailable names the PGs that cannot serve.
-func unavailable(m *clustermap.OSDMap) (pgs []string) {
-	for _, id := range m.PGIDs() {
-		if !slices.ContainsFunc(m.PGs[id].InSync, m.IsUp) {
-			pgs = append(pgs, id.String())
-		}
-	}
-	return pgs
 }
 
 func explainJournal(err error) error {

@@ -1,10 +1,12 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -40,6 +42,32 @@ func fetchReports(ctx context.Context, m *monc.Client) (map[string]pgReport, err
 	return reports, nil
 }
 
+// reportTimeout is how long a primary gets to report on a new interval.
+const reportTimeout = 15 * time.Second
+
+// settledReports is fetchReports once the primaries have compared the awaited copies that are running, or
+// have had the time for that. Until then an outdated PG looks like a sound one.
+func settledReports(ctx context.Context, m *monc.Client) (reports map[string]pgReport, err error) {
+	deadline := time.Now().Add(reportTimeout)
+	stopped := poll(ctx, func() bool {
+		reports, err = fetchReports(ctx, m)
+		return err != nil || !comparing(m.OSDMap(), reports) || time.Now().After(deadline)
+	})
+	return reports, cmp.Or(stopped, err)
+}
+
+// comparing reports whether some primary has yet to judge the copy of an awaited OSD that is up.
+func comparing(m *clustermap.OSDMap, reports map[string]pgReport) bool {
+	isUp := func(f clustermap.Former) bool { return m.IsUp(f.Member) }
+	for id, cfg := range m.PGs {
+		report := reports[id.String()]
+		if slices.ContainsFunc(cfg.InSync, m.IsUp) && slices.ContainsFunc(m.Awaited(cfg), isUp) && len(report.NewerOn) == 0 && !report.Salvaged {
+			return true
+		}
+	}
+	return false
+}
+
 // outdatedLoss describes what an outdated PG loses if it goes on with one copy.
 func (c *PGCopies) outdatedLoss(x PGCopy) string {
 	loss := fmt.Sprintf("pg %s will go on with what osd.%d has: %d objects, the last change of its log is %s", c.PG, x.OSD, x.Objects, x.Last)
@@ -47,6 +75,9 @@ func (c *PGCopies) outdatedLoss(x PGCopy) string {
 		if other.last != x.last {
 			loss += fmt.Sprintf("; what only osd.%d has is lost (log ends at %s)", other.OSD, other.Last)
 		}
+	}
+	if !slices.ContainsFunc(c.InSync, func(mb clustermap.Member) bool { return mb.ID == x.OSD }) && c.metadata {
+		loss += "; the ranks restart, and all mounts lose their locks and unsynced changes"
 	}
 	return loss
 }

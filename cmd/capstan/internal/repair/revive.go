@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -25,7 +26,8 @@ type PGCopies struct {
 	// Outdated says that the PG runs on a copy that lacks writes, or may lack some.
 	Outdated bool `json:"outdated,omitempty"`
 
-	id wire.PGID
+	id       wire.PGID
+	metadata bool // the PG is of the metadata pool
 }
 
 // PGCopy is what one OSD has of a PG.
@@ -74,7 +76,7 @@ func FindCopies(ctx context.Context, e *connect.Env, pg string) (*PGCopies, erro
 		return nil, err
 	}
 	defer m.Close()
-	reports, err := fetchReports(ctx, m)
+	reports, err := settledReports(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +92,7 @@ func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.I
 	id := om.PGIDs()[i]
 	cfg := om.PGs[id]
 	c := &PGCopies{PG: pg, id: id, Lost: om.Lost(cfg), Outdated: report.outdated(), InSync: cfg.InSync, Copies: []PGCopy{}}
+	c.metadata = id.Pool == m.FSMap().MetaPool
 	for _, o := range om.OSDIDs() {
 		d := om.OSDs[o]
 		if !d.Up {
@@ -143,7 +146,7 @@ func Revive(ctx context.Context, e *connect.Env, pg string, osd wire.OSDID, appl
 		return "", err
 	}
 	defer m.Close()
-	reports, err := fetchReports(ctx, m)
+	reports, err := settledReports(ctx, m)
 	if err != nil {
 		return "", err
 	}
@@ -161,7 +164,7 @@ func Revive(ctx context.Context, e *connect.Env, pg string, osd wire.OSDID, appl
 	if loss, err = c.loss(osd); err != nil || !apply {
 		return loss, err
 	}
-	return loss, revive(ctx, m, pg, osd)
+	return loss, revive(ctx, m, c, osd)
 }
 
 // loss describes what reviving the PG from an OSD may lose. It fails if the OSD has no copy.
@@ -210,6 +213,8 @@ type Revived struct {
 	PG   string `json:"pg"`
 	Loss string `json:"may_lose,omitempty"`
 	Left string `json:"left_out,omitempty"`
+
+	Outdated bool `json:"outdated,omitempty"` // the PG was not lost, but ran on an older copy
 }
 
 // ReviveAll revives every lost PG of which the OSD has the newest complete copy, and every outdated
@@ -261,11 +266,11 @@ func continueLost(ctx context.Context, e *connect.Env, apply bool, newerOn wire.
 		return nil, err
 	}
 	defer m.Close()
-	om, out := m.OSDMap(), []Revived{}
-	reports, err := fetchReports(ctx, m)
+	reports, err := settledReports(ctx, m)
 	if err != nil {
 		return nil, err
 	}
+	om, out := m.OSDMap(), []Revived{}
 	for _, id := range om.PGIDs() {
 		hasMember := slices.ContainsFunc(om.PGs[id].InSync, func(mb clustermap.Member) bool { return !om.StoreGone(mb) })
 		report := reports[id.String()]
@@ -278,18 +283,25 @@ func continueLost(ctx context.Context, e *connect.Env, apply bool, newerOn wire.
 		}
 		r, heir, err := choose(c, om)
 		if err == nil && apply && r.Left == "" {
-			err = revive(ctx, m, c.PG, heir)
+			err = revive(ctx, m, c, heir)
 		}
 		if err != nil {
 			return out, fmt.Errorf("pg %s: %w", c.PG, err)
 		}
 		r.PG = c.PG
+		r.Outdated = c.Outdated
 		out = append(out, r)
 	}
 	return out, nil
 }
 
-func revive(ctx context.Context, m *monc.Client, pg string, osd wire.OSDID) error {
-	_, err := connect.MonCommand(ctx, m, "pg", "revive", pg, fmt.Sprintf("osd.%d", osd))
-	return err
+// revive repeats the command for an outdated PG. The monitors refuse it from the start of each interval until
+// the primary has reported, and intervals follow each other quickly while the copies are being compared.
+func revive(ctx context.Context, m *monc.Client, c *PGCopies, osd wire.OSDID) (err error) {
+	deadline := time.Now().Add(reportTimeout)
+	stopped := poll(ctx, func() bool {
+		_, err = connect.MonCommand(ctx, m, "pg", "revive", c.PG, fmt.Sprintf("osd.%d", osd))
+		return err == nil || !c.Outdated || time.Now().After(deadline)
+	})
+	return cmp.Or(stopped, err)
 }

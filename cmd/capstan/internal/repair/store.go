@@ -23,7 +23,8 @@ type objectStore struct {
 	obj     *objecter.Objecter
 	barrier wire.Epoch // keeps a fenced MDS from writing after we have read
 
-	restarted []formerHolder
+	restarted   []formerHolder
+	needsAllPGs bool // operations do not wait long for OSDs that are down
 }
 
 // Do implements walk.Objects.
@@ -32,8 +33,7 @@ func (s *objectStore) Do(ctx context.Context, obj wire.ObjectID, ops []wire.ObjO
 }
 
 func (s *objectStore) DoOp(ctx context.Context, op mds.ObjectOp) (uint32, []wire.ObjResult, error) {
-	r, err := s.obj.Do(ctx, op.Obj, op.Ops, objecter.Options{Barrier: s.barrier, FullTry: true, Keep: op.Keep, Snap: op.Snap, Other: op.Other})
-	return r.Errno, r.Ops, err
+	return s.doUnlessStuck(ctx, op.Obj, op.Ops, objecter.Options{Barrier: s.barrier, FullTry: true, Keep: op.Keep, Snap: op.Snap, Other: op.Other})
 }
 
 const (
