@@ -63,6 +63,7 @@ func backdateOSDMap(m *clustermap.OSDMap, epoch wire.Epoch) *clustermap.OSDMap {
 		entry.Since = min(entry.Since, epoch)
 		m.Blocklist[instance] = entry
 	}
+	m.Eras = slices.DeleteFunc(slices.Clone(m.Eras), func(era clustermap.Era) bool { return era.First > epoch })
 	m.Losses = slices.Clone(m.Losses)
 	for i := range m.Losses {
 		m.Losses[i].Epoch = min(m.Losses[i].Epoch, epoch)
