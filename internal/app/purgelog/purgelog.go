@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/base/units"
@@ -101,12 +100,7 @@ func update(ctx context.Context, s *vfs.Session, name string, change func(*Recor
 		return err
 	}
 	return s.Do("purge record", func(c *vfs.Call) error {
-		made, err := c.Client.Mknod(c.K, c.Root().Ino, dirName, client.Make{Mode: syscall.S_IFDIR | 0o700})
-		c.Hold(made)
-		if err != nil && !errors.Is(err, syscall.EEXIST) {
-			return err
-		}
-		dir, err := open(c)
+		dir, err := open(c, true)
 		if err != nil {
 			return err
 		}
@@ -123,17 +117,12 @@ func update(ctx context.Context, s *vfs.Session, name string, change func(*Recor
 	})
 }
 
-// open refuses a directory that a user has made in a root that all may write to.
-func open(c *vfs.Call) (wire.Ino, error) {
-	dir, err := c.ResolveDir(dirName)
+func open(c *vfs.Call, create bool) (wire.Ino, error) {
+	dir, err := c.RecordsDir(dirName, create)
 	if err != nil {
 		return 0, err
 	}
-	f, err := c.Permissions(dir.Ino)
-	if err == nil && f.UID != 0 {
-		err = fmt.Errorf("/%s does not belong to root: %w", dirName, syscall.EPERM)
-	}
-	return dir.Ino, err
+	return dir.Ino, nil
 }
 
 // read makes a damaged record one of a failed run, which the next run replaces.
@@ -152,7 +141,7 @@ func read(c *vfs.Call, dir wire.Ino, name string) (Record, error) {
 // List returns all records.
 func List(s *vfs.Session) (records []Record, _ error) {
 	err := s.Do("purge records", func(c *vfs.Call) error {
-		dir, err := open(c)
+		dir, err := open(c, false)
 		if err != nil {
 			return err
 		}
@@ -170,10 +159,8 @@ func List(s *vfs.Session) (records []Record, _ error) {
 		}
 		return err
 	})
-	for _, none := range []error{syscall.ENOENT, syscall.ENOTDIR, syscall.ELOOP, syscall.EPERM} {
-		if errors.Is(err, none) { // a purge that cannot keep its record fails for that
-			return nil, nil
-		}
+	if errors.Is(err, syscall.ENOENT) || errors.Is(err, ownrecords.ErrUntrusted) { // health reports the latter by itself
+		return nil, nil
 	}
 	return records, err
 }
@@ -181,7 +168,7 @@ func List(s *vfs.Session) (records []Record, _ error) {
 // Forget removes a record.
 func Forget(s *vfs.Session, name string) error {
 	err := s.Do("purge record", func(c *vfs.Call) error {
-		dir, err := open(c)
+		dir, err := open(c, false)
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -16,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/s3/registry"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -37,6 +39,7 @@ const (
 	Bucket    Kind = "bucket"
 	Purge     Kind = "purge"
 	Migration Kind = "migration"
+	Records   Kind = "records"
 )
 
 // Share is something that can have a problem.
@@ -95,6 +98,9 @@ func (s *Survey) fill(ctx context.Context, session *vfs.Session, now time.Time, 
 	for _, name := range volumes.Interrupted {
 		s.Shares = append(s.Shares, Share{Clone, name, volume.ClonePath(name), "it was interrupted, and still takes space"})
 	}
+	if err := s.addRecords(session, volumes.Untrusted); err != nil {
+		return err
+	}
 	purges, err := purgelog.List(session)
 	if err != nil {
 		return err
@@ -113,6 +119,25 @@ func (s *Survey) fill(ctx context.Context, session *vfs.Session, now time.Time, 
 		return nil
 	}
 	return err
+}
+
+// addRecords adds the directories of Capstan's own records that are refused. addS3 reports that of S3.
+func (s *Survey) addRecords(session *vfs.Session, ofVolumes error) error {
+	if ofVolumes != nil {
+		s.Shares = append(s.Shares, Share{Records, ownrecords.Volumes, "/" + ownrecords.Volumes, ofVolumes.Error()})
+	}
+	return session.Do("check records", func(c *vfs.Call) error {
+		for _, name := range ownrecords.Trees() {
+			switch _, err := c.RecordsDir(name, false); {
+			case err == nil, errors.Is(err, syscall.ENOENT):
+			case !errors.Is(err, ownrecords.ErrUntrusted):
+				return err
+			case name != ownrecords.S3:
+				s.Shares = append(s.Shares, Share{Records, name, "/" + name, err.Error()})
+			}
+		}
+		return nil
+	})
 }
 
 func (s *Survey) addS3(session *vfs.Session, now time.Time, limit int) error {
@@ -154,7 +179,7 @@ func (s *Survey) Warnings() []health.Warning {
 		}
 	}
 	return health.ShareProblems{Volumes: texts[Adopted], Clones: texts[Clone], Buckets: texts[Bucket],
-		Purges: texts[Purge], Migrations: texts[Migration], OverdueUploads: s.Uploads.Overdue}.Warnings()
+		Purges: texts[Purge], Migrations: texts[Migration], Records: texts[Records], OverdueUploads: s.Uploads.Overdue}.Warnings()
 }
 
 // AddTo adds the warnings to a report, and says if some shares were not checked.

@@ -26,6 +26,8 @@ type Call struct {
 	confined bool // a path that leaves root fails
 	held     []wire.Ino
 	links    int // followed in the current path
+
+	hidesRecords bool
 }
 
 // Do runs op with the credentials of the session, and gives its references back.
@@ -66,7 +68,7 @@ func (c *Call) End() {
 
 // Step runs op as a part of c that gives its own references back. Steps may run concurrently.
 func (c *Call) Step(op func(*Call) error) error {
-	step := &Call{Session: c.Session, K: new(*c.K), Creds: c.Creds, root: c.root, confined: c.confined}
+	step := &Call{Session: c.Session, K: new(*c.K), Creds: c.Creds, root: c.root, confined: c.confined, hidesRecords: c.hidesRecords}
 	defer step.release()
 	return op(step)
 }

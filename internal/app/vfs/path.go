@@ -174,6 +174,9 @@ func (c *Call) Existing(p Place) (*Node, error) {
 		}
 		return p.Dir.parent, nil
 	}
+	if c.Hides(p) {
+		return nil, syscall.EACCES
+	}
 	e, err := c.Client.Lookup(c.K, p.Dir.Ino, p.Name)
 	if err != nil {
 		return nil, err

@@ -78,6 +78,7 @@ var codes = []codeInfo{
 	{"VOLUME_UNUSABLE", sevWarn, "The directory or snapshot of an adopted volume is gone, or another has its path. Pods cannot attach it.", "move the directory back, or run `capstan volume rm NAME`, which deletes no files"},
 	{"CLONE_LEFT", sevWarn, "The clone of a volume was interrupted. Its files and its snapshot take space.", "start a CSI controller, which removes it; one that runs does so within an hour, or logs why not"},
 	{"BUCKET_UNUSABLE", sevWarn, "The directory of an S3 bucket is gone, or gateways cannot use `/.s3`.", "move the directory back, or run `capstan s3 bucket rm NAME`, which deletes no files"},
+	{"RECORDS_UNTRUSTED", sevWarn, "`/.csi`, `/.purges` or a `/volumes` with volumes does not belong to root, or one of the first two is open to others. Capstan refuses to use it.", "if a user made it, move it away; if you changed its owner or mode, change that back"},
 	{"UPLOADS_LEFT", sevWarn, "S3 multipart uploads are over eight days old, and no gateway has removed them.", "run `capstan s3 serve` with a key that may write; its log says why an upload stays"},
 	{"BLOCKED", sevError, "An operation of a rank, an OSD or a mount on this host is unfinished after 10 s, or a rank has no lease. The subject is the end of the chain of waits.", "`capstan why` shows the whole chain"},
 	{"DAEMON_SILENT", sevWarn, "A daemon that the monitors list as running cannot be reached from this host, or does not answer within 3 s.", "check its host, its network and its log"},

@@ -9,8 +9,8 @@ import (
 // ShareProblems are those of volumes, S3 buckets and scheduled purges, as sentences. Only a client can find them, so they
 // come from a package above this one.
 type ShareProblems struct {
-	Volumes, Clones, Buckets, Purges, Migrations []string
-	OverdueUploads                               int
+	Volumes, Clones, Buckets, Purges, Migrations, Records []string
+	OverdueUploads                                        int
 }
 
 // Warnings has one for each kind.
@@ -28,6 +28,7 @@ func (p ShareProblems) Warnings() (warnings []Warning) {
 	add("BUCKET_UNUSABLE", "s3", p.Buckets)
 	add("PURGE_FAILING", "purges", p.Purges)
 	add("MIGRATE_FAILING", "migrations", p.Migrations)
+	add("RECORDS_UNTRUSTED", "records", p.Records)
 	if p.OverdueUploads > 0 {
 		add("UPLOADS_LEFT", "s3", []string{fmt.Sprintf("%d abandoned multipart uploads still take space", p.OverdueUploads)})
 	}

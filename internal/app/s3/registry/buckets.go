@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -76,6 +77,9 @@ func (r *Registry) AddBucketWithUmask(name, dir string, umask *Umask) (Bucket, e
 func (r *Registry) checkDir(dir string) error {
 	if !path.IsAbs(dir) || !utf8.ValidString(dir) || vfs.CheckPath(dir) != nil {
 		return fmt.Errorf("%q is no absolute path in UTF-8", dir)
+	}
+	if ownrecords.InTree(dir) {
+		return fmt.Errorf("%q cannot be a bucket: %w", dir, ownrecords.ErrReserved)
 	}
 	c, err := r.session.BeginAs("s3 registry", perm.Assumed(0, 0))
 	if err != nil {

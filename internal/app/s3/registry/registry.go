@@ -5,10 +5,9 @@ package registry
 
 import (
 	"errors"
-	"fmt"
+	"path"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -22,7 +21,7 @@ var (
 	ErrNotFound = errors.New("it does not exist")
 	ErrExists   = errors.New("it exists already")
 	// ErrUntrusted means that somebody other than root could have written or read a record.
-	ErrUntrusted = errors.New("it must belong to root, with no rights for others")
+	ErrUntrusted = ownrecords.ErrUntrusted
 )
 
 // Registry is that of one file system, or of the tree to which the session's key is limited.
@@ -57,49 +56,17 @@ func (r *Registry) Check() error {
 }
 
 // in runs op as root in a directory of the registry.
-func (r *Registry) in(path []string, create bool, op func(*vfs.Call, *vfs.Node) error) error {
+func (r *Registry) in(names []string, create bool, op func(*vfs.Call, *vfs.Node) error) error {
 	c, err := r.session.BeginAs("s3 registry", perm.Assumed(0, 0))
 	if err != nil {
 		return err
 	}
 	defer c.End()
-	dir, err := enter(c, c.Root(), Dir, create)
-	for i := 0; err == nil && i < len(path); i++ {
-		dir, err = enter(c, dir, path[i], create)
-	}
+	dir, err := c.RecordsDir(path.Join(Dir, path.Join(names...)), create)
 	if err != nil {
-		return err
+		return notFound(err)
 	}
 	return op(c, dir)
-}
-
-func enter(c *vfs.Call, parent *vfs.Node, name string, create bool) (*vfs.Node, error) {
-	dir, err := trusted(c, parent, name, syscall.S_IFDIR)
-	if !create || !errors.Is(err, ErrNotFound) {
-		return dir, err
-	}
-	e, err := c.Client.Mknod(c.K, parent.Ino, name, client.Make{Mode: syscall.S_IFDIR | 0o700})
-	c.Hold(e)
-	if err != nil && !errors.Is(err, syscall.EEXIST) {
-		return nil, fmt.Errorf("create %s of the S3 registry: %w", name, err)
-	}
-	return trusted(c, parent, name, syscall.S_IFDIR)
-}
-
-// trusted looks a name up. Whoever may write to the root directory could plant a registry with a key for root.
-func trusted(c *vfs.Call, dir *vfs.Node, name string, fileType uint32) (*vfs.Node, error) {
-	n, err := c.Existing(vfs.Place{Dir: dir, Name: name})
-	var f perm.File
-	if err == nil {
-		f, err = c.Permissions(n.Ino)
-	}
-	switch {
-	case err != nil:
-		return nil, notFound(err)
-	case n.Type != fileType || f.UID != 0 || f.Mode&0o077 != 0:
-		return nil, fmt.Errorf("%s of the S3 registry has owner %d and mode %o: %w", name, f.UID, f.Mode, ErrUntrusted)
-	}
-	return n, nil
 }
 
 func notFound(err error) error {

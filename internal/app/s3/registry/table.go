@@ -43,8 +43,9 @@ func (t Table[T]) Get(name string) (T, error) {
 	if !validName(name) {
 		return stored.Record, ErrNotFound
 	}
+	fromRoot := path.Join(Dir, path.Join(t.path...), name)
 	err := t.registry.in(t.path, false, func(c *vfs.Call, dir *vfs.Node) error {
-		data, err := read(c, dir, name)
+		data, err := read(c, dir, fromRoot)
 		if err == nil {
 			err = json.Unmarshal(data, &stored)
 		}
@@ -52,17 +53,17 @@ func (t Table[T]) Get(name string) (T, error) {
 			err = fmt.Errorf("it has version %d, and this program reads version %d", stored.Version, formatVersion)
 		}
 		if err != nil && !errors.Is(err, ErrNotFound) {
-			return fmt.Errorf("read %s: %w", path.Join("/", Dir, path.Join(t.path...), name), err)
+			return fmt.Errorf("read /%s: %w", fromRoot, err)
 		}
 		return err
 	})
 	return stored.Record, err
 }
 
-func read(c *vfs.Call, dir *vfs.Node, name string) ([]byte, error) {
-	n, err := trusted(c, dir, name, syscall.S_IFREG)
+func read(c *vfs.Call, dir *vfs.Node, fromRoot string) ([]byte, error) {
+	n, err := c.Record(dir, fromRoot, syscall.S_IFREG)
 	if err != nil {
-		return nil, err
+		return nil, notFound(err)
 	}
 	f, err := c.Client.Open(c.K, n.Ino, syscall.O_RDONLY, false)
 	if err != nil {

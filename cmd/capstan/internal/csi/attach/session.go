@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -37,22 +37,36 @@ func (r *Registry) withSession(ctx context.Context, f func(session) error) error
 	return errors.Join(err, fs.Sync(ctx), fs.Close(ctx))
 }
 
-func (s session) walk(dir string, create bool) (wire.Ino, error) {
-	ino := s.fs.Root()
-	for name := range strings.SplitSeq(dir, "/") {
-		e, err := s.fs.Lookup(s.caller, ino, name)
-		if create && errors.Is(err, syscall.ENOENT) {
-			e, err = s.fs.Mknod(s.caller, ino, name, client.Make{Mode: syscall.S_IFDIR | 0o700})
+// walk returns a directory of records, and checks each directory on the way.
+func (s session) walk(dir string, create bool) (ino wire.Ino, err error) {
+	parent := s.fs.Root()
+	if above := path.Dir(dir); above != "." {
+		if parent, err = s.walk(above, create); err != nil {
+			return 0, err
 		}
-		if errors.Is(err, syscall.EEXIST) {
-			e, err = s.fs.Lookup(s.caller, ino, name)
-		}
-		if err != nil {
-			return 0, fmt.Errorf("/%s: %w", dir, err)
-		}
-		ino = e.Ino
 	}
-	return ino, nil
+	ino, err = s.record(parent, dir, syscall.S_IFDIR)
+	if !create || !errors.Is(err, syscall.ENOENT) {
+		return ino, err
+	}
+	_, err = s.fs.Mknod(s.caller, parent, path.Base(dir), client.Make{Mode: syscall.S_IFDIR | 0o700})
+	if err != nil && !errors.Is(err, syscall.EEXIST) {
+		return 0, fmt.Errorf("create /%s: %w", dir, err)
+	}
+	return s.record(parent, dir, syscall.S_IFDIR)
+}
+
+// record looks up the last name of fromRoot in its parent, and applies ownrecords.Check.
+func (s session) record(parent wire.Ino, fromRoot string, fileType uint32) (wire.Ino, error) {
+	e, err := s.fs.Lookup(s.caller, parent, path.Base(fromRoot))
+	if err != nil {
+		return 0, fmt.Errorf("/%s: %w", fromRoot, err)
+	}
+	f, err := s.fs.Permissions(s.caller, e.Ino)
+	if err != nil {
+		return 0, fmt.Errorf("/%s: %w", fromRoot, err)
+	}
+	return e.Ino, ownrecords.Check(fromRoot, f, fileType)
 }
 
 func (s session) mkdirAll(dir string) error {
