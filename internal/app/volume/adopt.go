@@ -16,9 +16,6 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// attachmentsDir has the records of the CSI driver.
-const attachmentsDir = ownrecords.CSI
-
 var errOldRank = errors.New("a volume of a snapshot needs version 0.4.0: upgrade the MDS daemons")
 
 // Adopt makes a volume of an existing directory, or of DIR/.snap/NAME. Nothing that is done to the
@@ -30,6 +27,11 @@ func (m *Manager) Adopt(ctx context.Context, name, dir string, readOnly bool) (I
 			return Info{}, err
 		}
 		r.readOnly = r.readOnly || readOnly
+		if _, err := t.inTop(name); missing(err) { // up to version 0.6.0, `volume rm` left the claim
+			if err := t.forgetClaim(name); err != nil {
+				return Info{}, err
+			}
+		}
 		if err := m.dropReplaced(t, name, r); err != nil {
 			return Info{}, err
 		}
@@ -72,6 +74,9 @@ func (t *tree) recordFor(dir string) (record, error) {
 	if dir == "/" {
 		return record{}, fmt.Errorf("%w path: the root cannot be adopted, since its key would reach everything", ErrInvalid)
 	}
+	if ownrecords.InTree(dir) {
+		return record{}, fmt.Errorf("%w path %q: %w, which no volume may reach", ErrInvalid, dir, ownrecords.ErrReserved)
+	}
 	ino, err := t.findDir(dir)
 	if err != nil {
 		return record{}, err
@@ -79,8 +84,8 @@ func (t *tree) recordFor(dir string) (record, error) {
 	if client.InSnapshot(ino) {
 		return t.recordForSnapshot(dir)
 	}
-	if first, _, _ := strings.Cut(dir[1:], "/"); first == volumesDir || first == attachmentsDir {
-		return record{}, fmt.Errorf("%w path %q: nothing in /%s can be adopted, since Kubernetes may delete it", ErrInvalid, dir, first)
+	if ownrecords.Holding(dir) == volumesDir {
+		return record{}, fmt.Errorf("%w path %q: nothing in /%s can be adopted, since Kubernetes may delete it", ErrInvalid, dir, volumesDir)
 	}
 	return record{path: dir, dir: ino}, nil
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,6 +22,8 @@ func AdoptedDirs(ctx context.Context, c *client.Client) (map[wire.Ino]string, er
 	return adoptedDirs(ctx, c, false)
 }
 
+// adoptedDirs goes by the owner of each record, and not by that of /volumes. So a user's link protects no
+// directory, and a chown of /volumes exposes none.
 func adoptedDirs(ctx context.Context, c *client.Client, onlyReadOnly bool) (map[wire.Ino]string, error) {
 	const entriesAtOnce = 4096
 	t := &tree{Client: c, ctx: ctx}
@@ -40,7 +44,7 @@ func adoptedDirs(ctx context.Context, c *client.Client, onlyReadOnly bool) (map[
 			if !isLink(e.Mode) || CheckName(e.Name) != nil {
 				continue
 			}
-			if err := t.addAdopted(dirs, e.Name, onlyReadOnly); err != nil && !errors.Is(err, ErrNotFound) {
+			if err := t.addAdopted(dirs, top.Ino, e.Name, onlyReadOnly); err != nil && !errors.Is(err, ErrNotFound) {
 				return nil, fmt.Errorf("%s: %w", Path(e.Name), err)
 			}
 		}
@@ -50,8 +54,12 @@ func adoptedDirs(ctx context.Context, c *client.Client, onlyReadOnly bool) (map[
 
 // addAdopted adds the adopted directory, which mounts keep after a rename, and the one that is at
 // its path now, which the volume's keys reach.
-func (t *tree) addAdopted(dirs map[wire.Ino]string, name string, onlyReadOnly bool) error {
-	r, err := t.readRecord(name)
+func (t *tree) addAdopted(dirs map[wire.Ino]string, top wire.Ino, name string, onlyReadOnly bool) error {
+	target, err := t.readRootsLink(top, name)
+	if err != nil {
+		return err
+	}
+	r, err := decodeRecord(target)
 	if _, ofSnapshot := r.snapshot(); err != nil || ofSnapshot || onlyReadOnly && !r.readOnly {
 		return err
 	}
@@ -64,4 +72,20 @@ func (t *tree) addAdopted(dirs map[wire.Ino]string, name string, onlyReadOnly bo
 	}
 	dirs[current] = name
 	return nil
+}
+
+// readRootsLink returns ErrNotFound unless an entry of /volumes is a symbolic link of root's.
+func (t *tree) readRootsLink(top wire.Ino, name string) (target string, _ error) {
+	var f perm.File
+	e, err := t.lookup(top, name)
+	if err == nil {
+		f, err = t.Permissions(t.caller(), e.Ino)
+	}
+	if err == nil && ownrecords.IsVolumeRecord(f) {
+		target, err = t.Readlink(t.caller(), e.Ino)
+	}
+	if missing(err) || err == nil && target == "" {
+		return "", ErrNotFound
+	}
+	return target, err
 }

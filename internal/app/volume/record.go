@@ -72,7 +72,7 @@ func isLink(mode uint32) bool { return mode&syscall.S_IFMT == syscall.S_IFLNK }
 
 // readLink returns ErrNotFound unless an entry of /volumes is a symbolic link.
 func (t *tree) readLink(name string) (target string, _ error) {
-	e, err := t.lookup(wire.RootIno, volumesDir, name)
+	e, err := t.inTop(name)
 	if err == nil && isLink(e.Attr.Mode) {
 		target, err = t.Readlink(t.caller(), e.Ino)
 	}
@@ -98,7 +98,7 @@ func (t *tree) makeLink(name, target string) error {
 
 // removeLink succeeds if it is gone.
 func (t *tree) removeLink(name string) error {
-	top, err := t.lookup(wire.RootIno, volumesDir)
+	top, err := t.top()
 	if err == nil {
 		err = t.Unlink(t.caller(), top.Ino, name)
 	}

@@ -201,9 +201,9 @@ func (t *tree) openSnapshot(id string) (_ Snapshot, removed bool, _ error) {
 	if _, err := fmt.Sscanf(rest, "%x/", (*uint64)(&dir)); err != nil || CheckName(name) != nil {
 		return Snapshot{}, false, notFound
 	}
-	e, err := t.lookup(wire.RootIno, volumesDir, name)
+	e, err := t.inTop(name)
 	if removed = missing(err) || err == nil && e.Ino != dir; removed {
-		_, err = t.lookup(wire.RootIno, volumesDir, removedName(name, dir))
+		_, err = t.inTop(removedName(name, dir))
 	}
 	var list []Snapshot
 	if err == nil {

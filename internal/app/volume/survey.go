@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -23,15 +24,23 @@ type Survey struct {
 	Removed     int      // whose files are still there
 	Interrupted []string // the volumes that these clones were to become
 	Partial     bool     // a limit has kept some from being checked
+	Untrusted   error    // why /volumes is refused, if it has volumes
 }
 
 // TakeSurvey changes nothing. It checks at most limit adopted volumes and clones.
 func TakeSurvey(ctx context.Context, c *client.Client, limit int) (s Survey, _ error) {
 	t := &tree{Client: c, ctx: ctx}
 	defer t.close()
-	top, err := t.lookup(wire.RootIno, volumesDir)
-	if missing(err) || err == nil && !isDir(top.Attr.Mode) {
+	top, err := t.top()
+	if missing(err) {
 		return s, nil
+	}
+	if errors.Is(err, ownrecords.ErrUntrusted) {
+		used, lookErr := t.hasVolumes(top, limit)
+		if used {
+			s.Untrusted = err
+		}
+		return s, lookErr
 	}
 	var entries []client.DirEntry
 	if err == nil {
@@ -64,6 +73,39 @@ func TakeSurvey(ctx context.Context, c *client.Client, limit int) (s Survey, _ e
 		}
 	}
 	return s, nil
+}
+
+// hasVolumes looks at so many entries of a /volumes that is refused. A site without volumes may use that
+// name for its own files.
+func (t *tree) hasVolumes(top client.Entry, limit int) (bool, error) {
+	if !isDir(top.Attr.Mode) {
+		return false, nil
+	}
+	entries, _, err := t.readDir(top.Ino, 0, limit)
+	if err != nil {
+		return false, fmt.Errorf("list /%s: %w", volumesDir, err)
+	}
+	for _, e := range entries {
+		if is, err := t.looksLikeVolume(top.Ino, e.Name); is || err != nil && !missing(err) {
+			return is, err
+		}
+	}
+	return false, nil
+}
+
+func (t *tree) looksLikeVolume(top wire.Ino, name string) (bool, error) {
+	e, err := t.lookup(top, name)
+	switch {
+	case err != nil:
+		return false, err
+	case isLink(e.Attr.Mode):
+		target, err := t.Readlink(t.caller(), e.Ino)
+		return strings.HasPrefix(target, recordPrefix), err
+	case isDir(e.Attr.Mode):
+		limit, _, err := t.Quota(t.caller(), e.Ino)
+		return limit.Bytes != 0, err
+	}
+	return false, nil
 }
 
 func (s *Survey) checkAdopted(t *tree, name string) error {

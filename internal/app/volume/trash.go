@@ -31,8 +31,8 @@ const (
 	reapRetry     = 10 * time.Second
 )
 
-// Remove revokes every key that is confined to the volume and frees its name. The data is deleted in
-// the background. Of an adopted volume it removes only the record and the keys.
+// Remove revokes every key that is confined to the volume and frees its name and its claim. The data is
+// deleted in the background. Of an adopted volume it removes only the records and the keys.
 func (m *Manager) Remove(ctx context.Context, name string) error {
 	_, err := m.onVolume(ctx, name, func(t *tree) (Info, error) {
 		info, dir, err := t.open(name)
@@ -54,6 +54,9 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		if err := m.wakeReaper(ctx); err != nil {
 			return Info{}, err
 		}
+		if err := t.forgetClaim(name); err != nil {
+			return Info{}, err
+		}
 		if err := m.removeRates(ctx, name); err != nil {
 			return Info{}, err
 		}
@@ -72,7 +75,7 @@ func (m *Manager) wakeReaper(ctx context.Context) error {
 }
 
 func (t *tree) discard(name string, dir wire.Ino) error {
-	top, err := t.lookup(wire.RootIno, volumesDir)
+	top, err := t.top()
 	if err == nil {
 		err = t.clearFlags(dir)
 	}
@@ -125,7 +128,7 @@ func Reap(ctx context.Context, env *connect.Env, monitor Monitor) {
 
 // deleteRemoved goes on after a failure, and returns the first.
 func (t *tree) deleteRemoved() error {
-	top, err := t.lookup(wire.RootIno, volumesDir)
+	top, err := t.top()
 	if missing(err) {
 		return nil
 	}

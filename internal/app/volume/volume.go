@@ -19,7 +19,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/wire"
@@ -147,7 +146,7 @@ func (m *Manager) onVolume(ctx context.Context, name string, f func(*tree) (Info
 // open returns a volume and its directory. The quota on bytes is what makes a directory a volume. For an
 // adopted volume it returns what the record says, and ErrAdopted.
 func (t *tree) open(name string) (Info, wire.Ino, error) {
-	dir, err := t.lookup(wire.RootIno, volumesDir, name)
+	dir, err := t.inTop(name)
 	info := Info{Name: name, Path: Path(name), Dir: dir.Ino, Created: time.Unix(dir.Attr.Btime.Sec, 0).UTC()}
 	if err == nil && isLink(dir.Attr.Mode) {
 		r, err := t.readRecord(name)
@@ -207,6 +206,11 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 	return m.onVolume(ctx, spec.Name, func(t *tree) (Info, error) {
 		info, dir, err := t.open(spec.Name)
 		adopted, unused := errors.Is(err, ErrAdopted), errors.Is(err, ErrNotFound) && dir == 0
+		if unused { // up to version 0.6.0, `volume rm` left the claim
+			if err := t.forgetClaim(spec.Name); err != nil {
+				return Info{}, err
+			}
+		}
 		if spec.ReadOnly && spec.Source.Snapshot != "" && (adopted || unused) {
 			claim, err := m.claimSnapshot(t, spec)
 			if !errors.Is(err, errOldRank) { // else a clone serves
@@ -247,34 +251,6 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 		}
 		return info, m.reserveKey(ctx, info)
 	})
-}
-
-// makeTop returns /volumes, which it creates if there is none.
-func (t *tree) makeTop() (wire.Ino, error) {
-	const distributed = "ceph.dir.pin.distributed"
-	top, err := t.mkdir(wire.RootIno, volumesDir, 0o755)
-	if err != nil {
-		return 0, err
-	}
-	if top.Attr.Size == 0 { // later on, placement is the administrator's choice
-		if err := t.Setxattr(t.caller(), top.Ino, distributed, []byte("1"), 0); err != nil {
-			return 0, fmt.Errorf("spread /%s over the ranks: %w", volumesDir, err)
-		}
-	}
-	return top.Ino, nil
-}
-
-// listTop returns /volumes with its entries, or nothing if there is none.
-func (t *tree) listTop() (wire.Ino, []client.DirEntry, error) {
-	top, err := t.lookup(wire.RootIno, volumesDir)
-	if missing(err) {
-		return 0, nil, nil
-	}
-	if err != nil {
-		return 0, nil, err
-	}
-	entries, _, err := t.readDir(top.Ino, 0, math.MaxInt)
-	return top.Ino, entries, err
 }
 
 func (t *tree) create(spec Spec) error {

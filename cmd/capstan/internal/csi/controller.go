@@ -119,7 +119,7 @@ func (c *controller) DeleteVolume(ctx context.Context, req *spec.DeleteVolumeReq
 	if err := ignoreNotFound(c.volumes.Remove(ctx, req.VolumeId)); err != nil {
 		return nil, err
 	}
-	return reply, c.registry.ForgetClaim(ctx, req.VolumeId)
+	return reply, nil
 }
 
 func ignoreNotFound(err error) error {

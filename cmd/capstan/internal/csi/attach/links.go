@@ -14,7 +14,7 @@ import (
 
 const (
 	sealLink  = ownrecords.CSI + "/seal"
-	claimsDir = ownrecords.CSI + "/claims/"
+	claimsDir = ownrecords.CSI + "/" + ownrecords.Claims + "/"
 )
 
 // Claim is the PersistentVolumeClaim for which a volume was made.
@@ -36,24 +36,13 @@ func (r *Registry) KeepSeal(ctx context.Context, proposed string) (seal string, 
 	return seal, err
 }
 
-// RecordClaim stores a volume's claim, unless it has one.
+// RecordClaim stores a volume's claim, unless it has one. Package volume removes the claim with its volume.
 func (r *Registry) RecordClaim(ctx context.Context, volume string, claim Claim) error {
 	text, err := json.Marshal(claim)
 	if err != nil {
 		return err
 	}
 	return r.withSession(ctx, func(s session) error { return s.link(claimsDir+volume, string(text)) })
-}
-
-// ForgetClaim removes it, if there is one.
-func (r *Registry) ForgetClaim(ctx context.Context, volume string) error {
-	return r.withSession(ctx, func(s session) error {
-		dir, err := s.walk(path.Clean(claimsDir), false)
-		if err == nil {
-			err = s.fs.Unlink(s.caller, dir, volume)
-		}
-		return ignoreAbsent(err)
-	})
 }
 
 // Claims returns all, by volume.
@@ -97,7 +86,11 @@ func (s session) link(name, target string) error {
 }
 
 func (s session) readLink(name string) (string, error) {
-	ino, err := s.walk(name, false)
+	dir, err := s.walk(path.Dir(name), false)
+	if err != nil {
+		return "", err
+	}
+	ino, err := s.record(dir, name, syscall.S_IFLNK)
 	if err != nil {
 		return "", err
 	}
