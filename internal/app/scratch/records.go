@@ -1,56 +1,55 @@
 package scratch
 
 import (
-	"errors"
+	"context"
 	"fmt"
-	"slices"
-	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-var errOwnRecords = errors.New("it holds Capstan's own records, which a purge never deletes")
+var errOwnRecords = fmt.Errorf("%w, which a purge never deletes", ownrecords.ErrReserved)
 
-// records has the directories with Capstan's own records, as far as the key reaches them.
+// records recognizes Capstan's own records. The zero value recognizes none.
 type records struct {
-	root    wire.Ino
-	volumes wire.Ino
+	session *vfs.Session
+	volumes wire.Ino // 0 if there is none, or the key does not reach it
 }
 
 // findRecords refuses a purge that begins among the records.
-func findRecords(c *vfs.Call, top wire.Ino) (r records, _ error) {
-	switch keyPath := components(c.RootPath); {
-	case len(keyPath) == 0:
-		r.root = c.Root().Ino
-	case slices.Contains(ownrecords.Trees(), keyPath[0]):
+func findRecords(c *vfs.Call, top wire.Ino) (records, error) {
+	r := records{session: c.Session}
+	if ownrecords.InTree(c.RootPath) {
 		return r, errOwnRecords
-	case slices.Equal(keyPath, []string{ownrecords.Volumes}):
-		return records{volumes: c.Root().Ino}, nil
-	default:
-		return r, nil
+	}
+	root := c.Root().Ino
+	if keyPath := components(c.RootPath); len(keyPath) == 1 && keyPath[0] == ownrecords.Volumes {
+		r.volumes = root
 	}
 	trees := map[wire.Ino]bool{}
 	for _, name := range append(ownrecords.Trees(), ownrecords.Volumes) {
-		e, err := c.Client.Lookup(c.K, r.root, name)
-		c.Hold(e)
+		ino, f, err := permissionsOf(c, root, name)
 		switch {
 		case inowalk.Gone(err):
 		case err != nil:
 			return r, fmt.Errorf("look for /%s: %w", name, err)
-		case e.Attr.Mode&syscall.S_IFMT != syscall.S_IFDIR:
-		case name == ownrecords.Volumes:
-			r.volumes = e.Ino
-		default:
-			trees[e.Ino] = true
+		case name == ownrecords.Volumes && root == wire.RootIno:
+			r.volumes = ino
+		case ownrecords.IsTree(root == wire.RootIno, name, f):
+			trees[ino] = true
 		}
 	}
 	if len(trees) == 0 {
 		return r, nil
 	}
-	inside, err := anyAbove(c, top, func(dir wire.Ino) bool { return trees[dir] })
+	inside := false
+	_, err := anyAbove(c, top, func(dir wire.Ino) bool {
+		inside = trees[dir]
+		return inside || dir == root // the key reaches no higher
+	})
 	if inside {
 		return r, errOwnRecords
 	}
@@ -58,6 +57,27 @@ func findRecords(c *vfs.Call, top wire.Ino) (r records, _ error) {
 }
 
 // includes reports whether an entry is a record, or a tree of records. The directory of a volume is entered.
-func (r records) includes(dir wire.Ino, name string, isDir bool) bool {
-	return dir == r.root && isDir && slices.Contains(ownrecords.Trees(), name) || dir == r.volumes && !isDir
+func (r records) includes(ctx context.Context, dir wire.Ino, name string, isDir bool) (isRecord bool, _ error) {
+	mayBeTree := isDir && ownrecords.InTree(name)
+	mayBeVolume := !isDir && dir == r.volumes
+	if r.session == nil || !mayBeTree && !mayBeVolume {
+		return false, nil
+	}
+	err := r.session.Do("walk", func(c *vfs.Call) error {
+		c.K.Cancel = ctx.Done()
+		_, f, err := permissionsOf(c, dir, name)
+		isRecord = ownrecords.IsTree(dir == wire.RootIno, name, f) || mayBeVolume && ownrecords.IsVolumeRecord(f)
+		return err
+	})
+	return isRecord, err
+}
+
+func permissionsOf(c *vfs.Call, dir wire.Ino, name string) (wire.Ino, perm.File, error) {
+	e, err := c.Client.Lookup(c.K, dir, name)
+	if err != nil {
+		return 0, perm.File{}, err
+	}
+	c.Hold(e)
+	f, err := c.Permissions(e.Ino)
+	return e.Ino, f, err
 }

@@ -116,8 +116,10 @@ func (s *sweep) visit(ctx context.Context, dir *directory, entry treewalk.Entry)
 		s.excluded.Add(1)
 		return nil, nil
 	}
+	if isRecord, err := s.records.includes(ctx, dir.Ino, entry.Name, entry.Kind == syscall.S_IFDIR); isRecord || err != nil {
+		return nil, err
+	}
 	switch {
-	case s.records.includes(dir.Ino, entry.Name, entry.Kind == syscall.S_IFDIR):
 	case s.chore.takes(entry.Kind):
 		dir.State.users.Add(1)
 		s.queue <- &candidate{dir: dir, Removal: client.Removal{Dir: dir.Ino, Name: entry.Name}}

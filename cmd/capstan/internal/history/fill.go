@@ -16,6 +16,8 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/internal/base/treewalk"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
@@ -255,6 +257,8 @@ func (r *run) fill(past, live *node, into *target, depth int) {
 				missing = append(missing, e.Name)
 			case err != nil:
 				r.check(filepath.Join(into.path, e.Name), err)
+			case ownrecords.IsTree(wire.Ino(live.Ino) == wire.RootIno, e.Name, perm.File{Mode: st.Mode, UID: st.Uid}):
+				// What it lacks was removed on purpose, such as a revoked key.
 			case e.Kind == unix.S_IFDIR && st.Mode&unix.S_IFMT == unix.S_IFDIR:
 				r.fillSubdirectory(past, live, into, e.Name, depth+1)
 			case e.Kind == unix.S_IFDIR || st.Mode&unix.S_IFMT == unix.S_IFDIR:

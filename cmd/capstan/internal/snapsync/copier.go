@@ -45,7 +45,7 @@ func (w *Work) add(t treecopy.Totals) {
 func (c Copier) newCopy(source, live *node, livePath string, update *treecopy.Update) *treecopy.Copy {
 	return &treecopy.Copy{Source: "the snapshot", Destination: livePath, SourceDir: source, DestinationDir: live,
 		Jobs: c.Jobs, SkipXattrs: append(slices.Clip(c.SkipXattrs), "*."+notePrefix+"*"),
-		Delete: true, Update: update, OnFailure: c.OnFailure}
+		Delete: true, Update: update, Records: treecopy.MirrorRecords, OnFailure: c.OnFailure}
 }
 
 // survey is what a diff tells before a copy.
@@ -54,11 +54,13 @@ type survey struct {
 	renames []treecopy.Rename
 }
 
-// surveyChanges also passes all changes to each, unless that is nil. After an error the result is partial.
-func surveyChanges(ctx context.Context, from, to *node, each func([]snapdiff.Change) error) (s survey, _ error) {
+// surveyChanges also passes all changes to each, unless that is nil. It leaves out the changes of the kept
+// records. After an error the result is partial.
+func surveyChanges(ctx context.Context, from, to *node, kept treecopy.Records, each func([]snapdiff.Change) error) (s survey, _ error) {
 	bytes := 0
 	err := snapdiff.Paths(ctx, from.ProcPath(), to.ProcPath(), snapdiff.Options{MaxPath: maxSurveyedPath},
 		func(batch []snapdiff.Change) error {
+			batch = slices.DeleteFunc(slices.Clone(batch), kept.Keeps)
 			s.changes += len(batch)
 			for _, c := range batch {
 				if c.Kind == snapdiff.Renamed && bytes < maxRenameBytes {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/internal/base/treewalk"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -47,6 +49,10 @@ func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q is not a live directory below the root of a Capstan mount", path)
 	}
+	if err := checkNoRecords(top); err != nil {
+		top.Close()
+		return Removed{}, fmt.Errorf("%q: %w", path, err)
+	}
 	r := &removal{onFailure: c.OnFailure}
 	treewalk.Walk(ctx, c.Jobs, &removedDir{removal: r, parent: &removedDir{node: parent}, node: top, path: path})
 	done := Removed{r.files.Load(), r.dirs.Load(), r.snapshots.Load(), r.schedules.Load(), r.failures.Load()}
@@ -54,6 +60,29 @@ func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
 		err = fmt.Errorf("%d entries could not be removed", done.Failures)
 	}
 	return done, errors.Join(err, ctx.Err(), parent.Fsync())
+}
+
+// checkNoRecords refuses /volumes, and a directory in one of the trees of records at the root.
+func checkNoRecords(dir *node) error {
+	var below nofollow.ID // the ancestor before the root
+	for above := range ancestors(dir) {
+		if wire.Ino(above.Ino) != wire.RootIno {
+			below = above.ID()
+			continue
+		}
+		for _, name := range append(ownrecords.Trees(), ownrecords.Volumes) {
+			st, err := above.StatEntry(name)
+			if err != nil && !errors.Is(err, unix.ENOENT) {
+				return nofollow.Wrap("/"+name, err)
+			}
+			isVolumes := name == ownrecords.Volumes && st.Uid == 0 && st.Ino == dir.Ino
+			if isVolumes || st.Ino == below.Ino && ownrecords.IsTree(true, name, perm.File{Mode: st.Mode, UID: st.Uid}) {
+				return fmt.Errorf("%w, which this command never deletes", ownrecords.ErrReserved)
+			}
+		}
+		break
+	}
+	return nil
 }
 
 type removal struct {

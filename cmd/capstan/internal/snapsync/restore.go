@@ -79,7 +79,8 @@ type restoration struct {
 	ctx          context.Context
 	at           *location
 	source, live *node
-	created      bool // live did not exist
+	created      bool             // live did not exist
+	records      treecopy.Records // of live, which stay as they are
 	result       Restored
 }
 
@@ -96,6 +97,11 @@ func (x *restoration) run() error {
 		return err
 	}
 	defer x.live.Close()
+	if x.live != nil {
+		if x.records, err = treecopy.FindRecords(x.live); err != nil {
+			return errors.Join(nofollow.Wrap(x.result.Directory, err), undo())
+		}
+	}
 	if x.DryRun != nil {
 		return x.listChanges()
 	}
@@ -109,7 +115,7 @@ func (x *restoration) run() error {
 	defer p.base.Close()
 	x.result.Changes = p.changes
 	if p.changes > 0 {
-		cp := x.newCopy(x.source, x.live, x.result.Directory, &treecopy.Update{Base: p.base, Renames: p.renames, KeepFlags: true})
+		cp := x.copyBack(&treecopy.Update{Base: p.base, Renames: p.renames, KeepFlags: true})
 		err = cp.Run(x.ctx)
 		x.result.add(cp.Totals())
 	}
@@ -127,6 +133,13 @@ func (x *restoration) run() error {
 		_, err = x.goLive(x.at.liveDir, name)
 	}
 	return err
+}
+
+// copyBack makes the live directory equal to the source. update may be nil.
+func (x *restoration) copyBack(update *treecopy.Update) *treecopy.Copy {
+	cp := x.newCopy(x.source, x.live, x.result.Directory, update)
+	cp.Records = treecopy.KeepRecords
+	return cp
 }
 
 // sameQuota compares what the caller may read.
@@ -190,7 +203,7 @@ func (x *restoration) listChanges() error {
 			return err
 		}
 	}
-	cp := x.newCopy(x.source, x.live, x.result.Directory, nil)
+	cp := x.copyBack(nil)
 	cp.DryRun = func(change snapdiff.Change) {
 		x.DryRun(change)
 		x.result.Changes++
@@ -210,7 +223,7 @@ func (x *restoration) plan(show func([]snapdiff.Change)) (p plan, err error) {
 	}
 	var needs demand
 	if p.base, err = x.at.open(p.before.Name, x.at.below...); err == nil {
-		p.survey, err = surveyChanges(x.ctx, p.base, x.source, func(batch []snapdiff.Change) error {
+		p.survey, err = surveyChanges(x.ctx, p.base, x.source, x.records, func(batch []snapdiff.Change) error {
 			needs.add(batch)
 			if show != nil {
 				show(batch)
@@ -238,7 +251,7 @@ func (x *restoration) planWithRoom() (plan, error) {
 		return p, fmt.Errorf("%w: free some, or give up what is newer than the snapshot with --no-backup", err)
 	}
 	var discardErr error
-	if x.result.Discarded, discardErr = x.discardNewer(x.ctx, x.source, x.live); discardErr != nil || x.result.Discarded == 0 {
+	if x.result.Discarded, discardErr = x.discardNewer(x.ctx, x.source, x.live, x.records); discardErr != nil || x.result.Discarded == 0 {
 		return p, cmp.Or(discardErr, err)
 	}
 	// The plan's snapshot is deleted, but still keeps those files for a while, at the cost of a user's quota.

@@ -14,7 +14,7 @@ import (
 // compares all data.
 func (x *restoration) restoreBelow(undo func() error) error {
 	var needs demand
-	found, err := surveyChanges(x.ctx, x.live, x.source, func(batch []snapdiff.Change) error {
+	found, err := surveyChanges(x.ctx, x.live, x.source, x.records, func(batch []snapdiff.Change) error {
 		needs.add(batch)
 		return x.checkChanges(x.ctx, x.live, x.result.Directory, batch)
 	})
@@ -36,7 +36,7 @@ func (x *restoration) restoreBelow(undo func() error) error {
 	}
 	everything := &treecopy.PathSet{}
 	everything.Add("", true)
-	cp := x.newCopy(x.source, x.live, x.result.Directory, &treecopy.Update{Base: x.source, Doubtful: everything, KeepFlags: true})
+	cp := x.copyBack(&treecopy.Update{Base: x.source, Doubtful: everything, KeepFlags: true})
 	err = cp.Run(x.ctx)
 	x.result.add(cp.Totals())
 	return err

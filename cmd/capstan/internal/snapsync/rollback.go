@@ -26,7 +26,7 @@ func (c Copier) rollBack(ctx context.Context, dir *liveDir, plan rollback, undon
 	}
 	defer base.Close()
 	// After an error of the diff, the copy finds out where the fault is.
-	s, diffErr := surveyChanges(ctx, base, source, nil)
+	s, diffErr := surveyChanges(ctx, base, source, treecopy.Records{}, nil)
 	if ctx.Err() != nil || diffErr == nil && s.changes == 0 && !plan.saveIfUnchanged {
 		return nil, errors.Join(ctx.Err(), dir.remove(saved))
 	}

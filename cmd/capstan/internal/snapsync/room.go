@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
@@ -209,7 +210,7 @@ func (g growth) fits(what string, used, limit wire.QuotaAmount) error {
 
 // discardNewer deletes the files that were made after a snapshot, and cuts those that have grown since. It
 // needs neither a snapshot nor space. A wrong guess only makes the restore copy more.
-func (c Copier) discardNewer(ctx context.Context, source, live *node) (uint64, error) {
+func (c Copier) discardNewer(ctx context.Context, source, live *node, kept treecopy.Records) (uint64, error) {
 	taken, err := timeXattr(source, wire.SnapTimeXattr)
 	if err != nil {
 		return 0, err
@@ -220,6 +221,9 @@ func (c Copier) discardNewer(ctx context.Context, source, live *node) (uint64, e
 		Visit: func(f *nofollow.Found) (bool, error) {
 			switch f.Kind() {
 			case unix.S_IFDIR:
+				if f.Parent.Parent == nil && kept.InTree(f.Name) {
+					return false, nil
+				}
 				changed, err := timeXattr(f.Node, "ceph.dir.rctime")
 				return changed >= taken, err
 			case unix.S_IFREG:

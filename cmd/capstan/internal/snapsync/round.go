@@ -158,7 +158,7 @@ func (r *round) advance(to Snapshot) error {
 			return err
 		}
 		defer base.Close()
-		s, _ := surveyChanges(r.ctx, base, source, nil) // after an error, the copy finds out where the fault is
+		s, _ := surveyChanges(r.ctx, base, source, treecopy.Records{}, nil) // after an error, the copy finds out where the fault is
 		cp.Update = &treecopy.Update{Base: base, Doubtful: r.doubts, Renames: s.renames, Thorough: r.thorough, FollowRootQuota: true}
 		changes = s.changes
 	}

@@ -39,6 +39,7 @@ type Copy struct {
 	Delete     bool     // remove the entries, quotas, layouts and flags that the source lacks
 	Update     *Update  // needs Delete
 	Pick       *Pick    // excludes Delete, Verify and DryRun
+	Records    RecordsPolicy
 	// DryRun, unless nil, receives what would change, and nothing does. It is called like OnFailure.
 	DryRun func(snapdiff.Change)
 	// OnFailure receives each entry that could not be copied or verified, one call at a time. The
@@ -49,7 +50,7 @@ type Copy struct {
 	Failed PathSet
 	// LinkedOutside counts the files that have further names in the source than were copied.
 	LinkedOutside uint64
-	// Warnings are about pools and the patterns of Exclude, after a run that has seen the whole tree.
+	// Warnings are about pools, records and the patterns of Exclude, after a run that has seen the whole tree.
 	Warnings []string
 
 	dirs, files, links, unchanged, removed, bytes   atomic.Uint64
@@ -96,13 +97,16 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer r.roots.close()
+	if err := r.findKeptRecords(); err != nil {
+		return err
+	}
 	if c.DryRun != nil {
 		err = (&planner{verifier: verifier{run: r}}).planTree()
 	} else {
 		err = r.copyAndVerify()
 	}
 	if err == nil {
-		c.Warnings = r.exclusions.Warnings()
+		c.Warnings = append(c.Warnings, r.exclusions.Warnings()...)
 	}
 	if n := c.inOtherPools.Load(); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d files keep the pool of their source, which is not that of their destination; "+
@@ -144,6 +148,7 @@ type run struct {
 	uid         uint32
 	descriptors int // that the process may have
 	exclusions  exclude.List
+	keptRecords Records
 	flagless    sync.Map // the devices that have no flags
 	retry       *PathSet // takes the failures, unless this pass is the last
 }
@@ -192,7 +197,7 @@ func (r *run) report(path string, below bool, err error) {
 }
 
 func (r *run) excludes(d *dir, name string, isDir bool) bool {
-	return r.exclusions.Has(name, isDir, d.path)
+	return d.parent == nil && r.keptRecords.InTree(name) || r.exclusions.Has(name, isDir, d.path)
 }
 
 func (r *run) skips(xattr string) bool { return matchesAny(r.SkipXattrs, xattr) }

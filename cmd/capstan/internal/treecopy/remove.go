@@ -52,7 +52,7 @@ func (r *run) openSurplus(d *dir, name string) (old *node, sub *dir, err error) 
 		return nil, nil, inDestination(err)
 	}
 	switch isDir := old.Kind() == unix.S_IFDIR; {
-	case r.excludes(d, name, isDir):
+	case r.excludes(d, name, isDir), d.depth <= 1 && r.keptRecords.IsVolumeRecord(d.path(name), old.Mode, old.Uid):
 		d.stays.Store(true)
 	case !isDir:
 		return old, nil, nil

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 )
 
 // The tests of GW5.
@@ -121,4 +122,26 @@ func TestASnapshotIsReadOnly(t *testing.T) {
 	}
 	snapshot.holds("dir/k", "old")
 	f.must(os.Remove(f.path(".snap/monday")))
+}
+
+func TestABucketOfTheRootHidesTheRecordsFromRootToo(t *testing.T) {
+	f := newFixture(t)
+	record := ".s3/buckets/" + f.bucket
+	f.must(os.Symlink("../../.s3", f.path("records")))
+	throughLink := strings.TrimPrefix(clustertest.ClusterPath(t, f.path("records/buckets/"+f.bucket)), "/")
+	f.bucket = "whole"
+	_, err := f.store.Registry.AddBucket(f.bucket, "/")
+	f.must(err)
+	root := perm.Assumed(0, 0)
+	for _, key := range []string{record, throughLink} {
+		f.fails("get "+key, f.getError(root, key), syscall.EACCES)
+		f.fails("delete "+key, f.delete(root, key), syscall.EACCES)
+	}
+	f.fails("put", f.put(root, ".csi/seal", "x"), syscall.EACCES)
+	for _, delimiter := range []string{"", "/"} {
+		page, err := f.page(root, Query{Prefix: ".", Delimiter: delimiter, Max: 10})
+		if err != nil || len(page.Objects)+len(page.Prefixes) > 0 {
+			t.Errorf("with the delimiter %q, the listing is %+v: %v", delimiter, page, err)
+		}
+	}
 }

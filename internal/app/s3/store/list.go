@@ -166,6 +166,13 @@ func startIn(base, from string) (start string, inside bool) {
 // visit deals with one name, and moves l.from behind it.
 func (l *lister) visit(dir *vfs.Node, base, name string) error {
 	keyText := base + name
+	if l.b.c.Hides(vfs.Place{Dir: dir, Name: strings.TrimSuffix(name, "/")}) {
+		l.from = max(l.from, keyText+"\x00")
+		if strings.HasSuffix(name, "/") {
+			return l.skip(keyText)
+		}
+		return nil
+	}
 	if i := strings.Index(keyText[len(l.Prefix):], l.Delimiter); l.Delimiter != "" && i >= 0 {
 		common := keyText[:len(l.Prefix)+i+len(l.Delimiter)]
 		if common > l.After {

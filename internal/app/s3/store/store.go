@@ -106,6 +106,7 @@ func (s *Store) Open(name string, creds perm.Creds) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.HideRecords()
 	// With a link on the way, the owner of a parent directory could point the bucket anywhere.
 	dir, err := c.ResolveDir(named.Path)
 	if err == nil {

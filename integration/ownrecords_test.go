@@ -1,0 +1,102 @@
+package integration
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+func refusesFor(t *testing.T, c *harness.Cluster, reason string, args ...string) {
+	t.Helper()
+	if out, err := c.Run(args...); err == nil || !strings.Contains(out, reason) {
+		t.Errorf("capstan %q should fail with %q: %v: %s", args, reason, err, out)
+	}
+}
+
+func TestAUserWhoTakesTheNameOfRecordsGainsNothing(t *testing.T) {
+	c := harness.Up(t, harness.Secure())
+	mnt := c.Mount()
+	sh(t, mnt, `mkdir -m 700 .csi .csi/claims .s3 .purges volumes data; touch .csi/a .s3/b .purges/c data/d
+		ln -s '{"namespace":"other","name":"mine"}' .csi/claims/web; ln -s capstan-volume:damaged volumes/forged
+		chown -hR 4100 .csi .s3 .purges volumes; sync -f .`)
+	const reason = "belongs to uid 4100"
+	refusesFor(t, c, reason, "volume", "create", "web", "--size", "1G")
+	refusesFor(t, c, reason, "volume", "adopt", "web", "/data")
+	refusesFor(t, c, reason, "volume", "ls")
+	refusesFor(t, c, reason, "s3", "bucket", "ls")
+	refusesFor(t, c, reason, "purge", "--direct", "/data", "--unused=1d", "--apply", "--record=nightly")
+	for _, name := range []string{"/.csi", "/.s3", "/.purges", "/volumes"} {
+		refusesFor(t, c, `"`+name+`" `+reason, "health")
+	}
+	// The user's files are not exempt, and the damaged record does not stop the purge.
+	says(t, c, []string{"deleted 6 of 6 files"}, "purge", "--direct", "/", "--unused=1ms", "--apply")
+
+	sh(t, mnt, `rmdir volumes; ln -s '{"namespace":"other","name":"mine"}' .csi/claims/web; chown -h 4100 .csi/claims/web; sync -f .`)
+	c.Must("volume", "create", "web", "--size", "1G")
+	refusesFor(t, c, reason, "volume", "pvs")
+	sh(t, mnt, "chown 0 .csi .csi/claims; sync -f .")
+	refusesFor(t, c, `"/.csi/claims/web" `+reason, "volume", "pvs")
+}
+
+func TestAClaimGoesWithItsVolume(t *testing.T) {
+	c := harness.Up(t, harness.Secure())
+	mnt := c.Mount()
+	claim := func(volume string) {
+		sh(t, mnt, `ln -s '{"namespace":"team","name":"data"}' .csi/claims/`+volume+"; sync -f .")
+	}
+	sh(t, mnt, "mkdir -m 700 .csi .csi/claims data")
+	c.Must("volume", "create", "web", "--size", "1G")
+	claim("web")
+	c.Must("volume", "create", "web", "--size", "1G")
+	says(t, c, []string{`"team"`}, "volume", "pvs")
+	c.Must("volume", "rm", "web")
+	sh(t, mnt, "test ! -L .csi/claims/web")
+
+	// Version 0.6.0 has left such claims.
+	claim("web")
+	claim("set")
+	c.Must("volume", "create", "web", "--size", "1G")
+	c.Must("volume", "adopt", "set", "/data")
+	if out := c.Must("volume", "pvs"); strings.Contains(out, `"team"`) {
+		t.Errorf("a new volume has the claim of a removed one: %s", out)
+	}
+}
+
+func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
+	c := harness.Up(t, harness.Secure())
+	mnt, source := c.Mount(), t.TempDir()
+	sh(t, mnt, "mkdir -m 700 .csi .csi/attached .s3 .s3/keys .purges data; touch .s3/keys/revoked data/old; sync -f .")
+	c.Must("volume", "adopt", "early", "/data")
+	sh(t, mnt, "mkdir .snap/before; rm .s3/keys/revoked data/old; mkdir .csi/attached/web; touch .s3/keys/new; sync -f .")
+	c.Must("volume", "adopt", "late", "/data")
+	const intact = "test ! -e .s3/keys/revoked; ls -d .s3/keys/new .csi/attached/web .purges volumes/early volumes/late"
+
+	const reason = "own records"
+	for _, tree := range []string{"/.csi", "/.s3/keys", "/.purges"} {
+		refusesFor(t, c, reason, "volume", "adopt", "secrets", tree)
+		refusesFor(t, c, reason, "s3", "bucket", "add", "secrets", tree)
+		refusesFor(t, c, reason, "snap", "rmtree", mnt+tree, "--yes")
+	}
+	refusesFor(t, c, reason, "snap", "rmtree", mnt+"/volumes", "--yes")
+
+	c.Must("undelete", mnt)
+	sh(t, mnt, intact+" data/old; rm data/old")
+
+	if out := c.Must("snap", "restore", mnt+"/.snap/before", "--dry-run"); !strings.Contains(out, "data/old") ||
+		strings.Contains(out, ".s3") || strings.Contains(out, "late") {
+		t.Errorf("the dry run of a restore lists: %s", out)
+	}
+	c.Must("snap", "restore", mnt+"/.snap/before")
+	sh(t, mnt, intact+" data/old")
+
+	sh(t, source, "mkdir .csi; touch .csi/planted; chown -R 4100 .csi")
+	says(t, c, []string{`".csi" was not copied`}, "copy", source, mnt, "--delete", "--verify")
+	sh(t, mnt, intact+"; test ! -e data; test ! -e .csi/planted; test -O .csi")
+
+	// The records of another cluster are copied, and a restore that names records is meant for them.
+	sh(t, source, "mkdir -m 700 .purges; touch .purges/copied")
+	c.Must("copy", source, mnt)
+	c.Must("snap", "restore", mnt+"/.snap/before/.s3")
+	sh(t, mnt, "ls .purges/copied .s3/keys/revoked")
+}
