@@ -45,3 +45,19 @@ func TestAlertsUseMetricsThatExist(t *testing.T) {
 		}
 	}
 }
+
+func TestNoNameSpoilsAScrape(t *testing.T) {
+	text, err := Text("mds.a", func(k *Sink) {
+		for i, path := range []string{"/M\xfcller", "/M\xf6ller", `/M\xfcller`, "/Müller", "/a\n\"b"} {
+			k.Put("mds_user_bytes", float64(i), path, "7")
+		}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{`"/M\\xfcller",uid="7"} 0`, `"/M\\xf6ller",uid="7"} 1`, `"/Müller",uid="7"} 3`, `"/a\n\"b",uid="7"} 4`} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %s in\n%s", want, text)
+		}
+	}
+}

@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/net/netutil"
 
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 )
 
@@ -24,6 +28,7 @@ type Sink struct {
 	daemon string
 	ch     chan<- prometheus.Metric
 	Seen   map[string]bool // names put so far
+	series map[string]bool // likewise, with their labels
 }
 
 func (s *Sink) desc(name string, labels []string) (*Def, *prometheus.Desc) {
@@ -37,6 +42,26 @@ func (s *Sink) desc(name string, labels []string) (*Def, *prometheus.Desc) {
 	return x, prometheus.NewDesc(x.Name, x.Help, x.Labels, prometheus.Labels{"daemon": s.daemon})
 }
 
+// admit makes the values of labels text. Users choose some of them, and Prometheus's library drops a whole
+// scrape for one value that is not UTF-8, or for one repeated series. So only the first of a series is new.
+func (s *Sink) admit(name string, labels []string) (text []string, isNew bool) {
+	text = slices.Clone(labels)
+	for i, value := range text {
+		if !utf8.ValidString(value) {
+			text[i] = printable.Escape(value)
+		}
+	}
+	series := name + "\xff" + strings.Join(text, "\xff")
+	if s.series[series] {
+		return nil, false
+	}
+	if s.series == nil {
+		s.series = map[string]bool{}
+	}
+	s.series[series] = true
+	return text, true
+}
+
 // Put shows a counter's or gauge's value under a name of the table, without its prefix.
 func (s *Sink) Put(name string, v float64, labels ...string) {
 	x, d := s.desc(name, labels)
@@ -44,7 +69,9 @@ func (s *Sink) Put(name string, v float64, labels ...string) {
 	if x.Type == Counter {
 		t = prometheus.CounterValue
 	}
-	s.ch <- prometheus.MustNewConstMetric(d, t, v, labels...)
+	if text, isNew := s.admit(name, labels); isNew {
+		s.ch <- prometheus.MustNewConstMetric(d, t, v, text...)
+	}
 }
 
 // Count is Put for whole numbers.
@@ -61,7 +88,9 @@ func (s *Sink) Hist(name string, h *watch.Hist, labels ...string) {
 			buckets[watch.Bound(i)] = n
 		}
 	}
-	s.ch <- prometheus.MustNewConstHistogram(d, n, float64(h.Sum)/1e9, buckets, labels...)
+	if text, isNew := s.admit(name, labels); isNew {
+		s.ch <- prometheus.MustNewConstHistogram(d, n, float64(h.Sum)/1e9, buckets, text...)
+	}
 }
 
 // collector shows all sources of the process.

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"strconv"
-	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
@@ -185,9 +184,9 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 		k.Put("mds_leases", float64(m.Gauges.Leases))
 		k.Put("mds_inodes", float64(m.Gauges.Inodes))
 		for _, u := range m.Users {
-			path, uid := strings.ToValidUTF8(u.Path, "?"), strconv.FormatUint(uint64(u.UID), 10)
-			k.Put("mds_user_bytes", float64(u.Bytes), path, uid)
-			k.Put("mds_user_files", float64(u.Files), path, uid)
+			uid := strconv.FormatUint(uint64(u.UID), 10)
+			k.Put("mds_user_bytes", float64(u.Bytes), u.Path, uid)
+			k.Put("mds_user_files", float64(u.Files), u.Path, uid)
 		}
 		if s := m.Snapshots; s != nil {
 			k.Put("mds_snapshots", float64(s.Live), "live")
@@ -197,7 +196,7 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 			k.Put("mds_snapshot_schedules", float64(s.FailingSchedules), "failing")
 			k.Count("mds_snapshots_expended_total", s.Shed)
 			for _, mirror := range s.Mirrors {
-				k.Put("mds_mirror_lag_seconds", mirror.LagSeconds, strings.ToValidUTF8(mirror.Path, "?"), mirror.Role, mirror.Pair)
+				k.Put("mds_mirror_lag_seconds", mirror.LagSeconds, mirror.Path, mirror.Role, mirror.Pair)
 			}
 		}
 		k.Put("mds_dentries", float64(m.Gauges.Dentries))
