@@ -14,7 +14,11 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 )
 
-const maxMiB = 1
+const (
+	maxMiB = 1
+	// maxValueLines bounds the time of a check, which reads a value again for each of its lines.
+	maxValueLines = 1000
+)
 
 var (
 	assignment = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_]*)\s*=\s*(.*)$`)
@@ -65,6 +69,9 @@ func (r Rules) check(text string) error {
 		}
 		name, value := parts[1], parts[2]
 		for ; continues(value) && i+1 < len(lines); i++ {
+			if i+1-number == maxValueLines-1 {
+				return fmt.Errorf("line %d: %s goes on for more than %d lines: is a quote never closed?", number, name, maxValueLines)
+			}
 			value += "\n" + lines[i+1]
 		}
 		switch first, repeated := earlier[name]; {
