@@ -1,6 +1,7 @@
 package quotas
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -107,5 +108,23 @@ func TestTheLimitThatStopsWritesComesFirst(t *testing.T) {
 	}
 	if got != "abcde" {
 		t.Errorf("the order is %s", got)
+	}
+}
+
+func TestALongRowIsRefusedCheaply(t *testing.T) {
+	const size = 8 << 20
+	for text, want := range map[string]string{
+		strings.Repeat(",", size):                                  "line 1: a row is longer than 256 KiB",
+		header + strings.Repeat(",", size):                         "line 2: a row is longer",
+		header + strings.Repeat("\"\n\",", size/4):                 "line 2: a row is longer",
+		header + strings.Repeat(",", maxRowBytes-1) + "\nuser,7,1": "user,7,1,",
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		got := imported(text)
+		runtime.ReadMemStats(&after)
+		if spent := after.TotalAlloc - before.TotalAlloc; !strings.Contains(got, want) || spent > 32*size {
+			t.Errorf("%.60q: got %.100q with %d bytes allocated, want %q", text, got, spent, want)
+		}
 	}
 }

@@ -15,15 +15,25 @@ import (
 	utf "golang.org/x/text/encoding/unicode"
 )
 
-// maxTitleRows is how far down a file's header may be.
-const maxTitleRows = 20
+const (
+	// maxTitleRows is how far down a file's header may be.
+	maxTitleRows = 20
+	// maxRowBytes bounds a row with the comments before it. Each of its cells costs about 80 bytes.
+	maxRowBytes = 256 << 10
+	// maxIgnored is how many other headings are reported.
+	maxIgnored = 100
+)
+
+var errLongRow = fmt.Errorf("a row is longer than %d KiB, or a quote is never closed", maxRowBytes>>10)
 
 // sheet is a table as a spreadsheet saves it.
 type sheet struct {
+	text    string
+	rest    *io.LimitedReader // of text, for in
 	in      *csv.Reader
 	columns map[string]int // the known ones, by name
 	width   int            // of the header
-	ignored []string       // the other headings
+	ignored []string       // the first of the other headings
 }
 
 // decodeText takes UTF-8, UTF-16 and, failing those, what Excel writes in western countries.
@@ -47,12 +57,18 @@ func openSheet(raw []byte) (*sheet, error) {
 	if err != nil {
 		return nil, err
 	}
+	refusal := fmt.Errorf("no header: a line at the top must name the columns, as in %s", strings.Join(columns, ","))
 	for _, delimiter := range ",;\t|" {
-		s := &sheet{in: csv.NewReader(strings.NewReader(text))}
+		s := &sheet{text: text, rest: &io.LimitedReader{R: strings.NewReader(text)}}
+		s.in = csv.NewReader(s.rest)
+		s.in.ReuseRecord = true
 		s.in.Comma, s.in.Comment, s.in.FieldsPerRecord, s.in.TrimLeadingSpace = delimiter, '#', -1, delimiter != '\t'
 		for range maxTitleRows {
 			cells, _, err := s.next()
-			if errors.Is(err, io.EOF) {
+			if errors.Is(err, errLongRow) {
+				refusal = err
+			}
+			if errors.Is(err, io.EOF) || errors.Is(err, errLongRow) {
 				break
 			}
 			if err == nil && isHeader(cells) {
@@ -60,11 +76,14 @@ func openSheet(raw []byte) (*sheet, error) {
 			}
 		}
 	}
-	return nil, fmt.Errorf("no header: a line at the top must name the columns, as in %s", strings.Join(columns, ","))
+	return nil, refusal
 }
 
 // heading returns the name of a column as Export spells it.
 func heading(cell string) string {
+	if cell == "" { // spreadsheets pad their rows with thousands of these
+		return cell
+	}
 	words := strings.FieldsFunc(strings.ToLower(cell), func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' })
 	for _, name := range columns {
 		if strings.Join(words, "") == strings.ReplaceAll(name, "-", "") {
@@ -91,7 +110,7 @@ func (s *sheet) takeHeader(cells []string) error {
 			return fmt.Errorf("the header has two columns named %s", name)
 		case slices.Contains(columns, name):
 			s.columns[name] = i
-		case cell != "" && !slices.Contains(s.ignored, cell):
+		case cell != "" && len(s.ignored) < maxIgnored && !slices.Contains(s.ignored, cell):
 			s.ignored = append(s.ignored, cell)
 		}
 	}
@@ -104,7 +123,7 @@ func (s *sheet) takeHeader(cells []string) error {
 // next skips empty rows and comments.
 func (s *sheet) next() (cells []string, line int, err error) {
 	for {
-		if cells, err = s.in.Read(); err != nil {
+		if cells, err = s.readRow(); err != nil {
 			return nil, 0, err
 		}
 		for i := range cells {
@@ -115,6 +134,18 @@ func (s *sheet) next() (cells []string, line int, err error) {
 			return cells, line, nil
 		}
 	}
+}
+
+// readRow ends the input soon after the limit, because the reader collects all cells before it returns. They
+// are valid until the next call.
+func (s *sheet) readRow() ([]string, error) {
+	s.rest.N = 2 * maxRowBytes
+	start := s.in.InputOffset()
+	cells, err := s.in.Read()
+	if s.in.InputOffset()-start > maxRowBytes {
+		return nil, fmt.Errorf("line %d: %w", 1+strings.Count(s.text[:start], "\n"), errLongRow)
+	}
+	return cells, err
 }
 
 // checkWidth refuses a row whose cells may have slipped, as after 1,5G without quotes.
