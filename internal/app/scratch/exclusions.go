@@ -2,6 +2,7 @@ package scratch
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -19,8 +20,9 @@ var trailingComment = regexp.MustCompile(`\s#.*`)
 // Exemptions are the entries that a purge keeps, with all below them. A pattern that is missed
 // deletes files, so text that can be read in several ways is read in all of them.
 type Exemptions struct {
-	rules exclude.List
-	whole string // a pattern that covers the whole tree
+	rules  exclude.List
+	budget exclude.Budget
+	whole  string // a pattern that covers the whole tree
 
 	emptyFiles []string // as a failed export leaves them
 }
@@ -69,7 +71,7 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 		// rsync takes an indented # for a pattern, and version 0.4.0 a semicolon. Each is a comment
 		// to the other, so it need not be valid.
 		rule := &exclude.Rule{Text: trimmed, Optional: trimmed[0] == '#' || trimmed[0] == ';'}
-		if err := e.add(paths, rule, readingsOf(line)); err != nil && !rule.Optional {
+		if err := e.add(paths, rule, readingsOf(line)); err != nil && (!rule.Optional || errors.Is(err, exclude.ErrTooMany)) {
 			return fmt.Errorf("%s, line %d: %w", file, i+1, err)
 		}
 	}
@@ -91,6 +93,9 @@ func readingsOf(line string) []string {
 func (e *Exemptions) add(paths treePaths, rule *exclude.Rule, patterns []string) error {
 	e.rules = append(e.rules, rule)
 	for _, pattern := range patterns {
+		if err := e.budget.Take(pattern); err != nil {
+			return err
+		}
 		coversTree, err := paths.addTo(rule, pattern)
 		if err != nil {
 			return err

@@ -33,7 +33,11 @@ type Rule struct {
 
 // Parse makes a rule of each pattern.
 func Parse(patterns []string) (list List, _ error) {
+	var budget Budget
 	for _, text := range patterns {
+		if err := budget.Take(text); err != nil {
+			return nil, err
+		}
 		rule := &Rule{Text: text}
 		if err := rule.Add(text); err != nil {
 			return nil, err
@@ -50,7 +54,7 @@ func Bare(pattern string) string { return strings.TrimPrefix(pattern, "- ") }
 func (r *Rule) Add(pattern string) error {
 	g, err := compile(Bare(pattern))
 	if err := errors.Join(err, checkForm(pattern)); err != nil {
-		return fmt.Errorf("the pattern %q: %w", r.Text, err)
+		return fmt.Errorf("the pattern %.200q: %w", r.Text, err)
 	}
 	r.globs = append(r.globs, g)
 	if former, valid := parseFormer(pattern); valid {
@@ -77,7 +81,7 @@ func (r *Rule) AddPath(pattern, top string) (coversTree bool, _ error) {
 	pattern = "/" + strings.TrimPrefix(pattern, "/")
 	g, err := compile(pattern)
 	if err != nil {
-		return false, fmt.Errorf("the pattern %q: %w", r.Text, err)
+		return false, fmt.Errorf("the pattern %.200q: %w", r.Text, err)
 	}
 	former, valid := parseFormer(pattern)
 	above := ""

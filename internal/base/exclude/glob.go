@@ -12,7 +12,8 @@ var namedClass = regexp.MustCompile(`^\[:[^\]]*:\]`)
 
 // glob is a pattern as rsync reads it. See "Pattern matching rules" in rsync(1).
 type glob struct {
-	expr     *regexp.Regexp // for widened text
+	expr     *regexp.Regexp // for widened text; nil if there is no wildcard
+	literal  string         // which is then the pattern
 	prefix   string         // is put before each path
 	names    int            // how many of a path's last names it matches; 0: the whole path
 	onlyDirs bool
@@ -20,6 +21,9 @@ type glob struct {
 }
 
 func compile(pattern string) (g glob, _ error) {
+	if err := checkCost(pattern); err != nil {
+		return g, err
+	}
 	pattern, g.onlyDirs = strings.CutSuffix(pattern, "/")
 	g.withDir = strings.HasSuffix(pattern, "***")
 	pattern, anchored := strings.CutPrefix(pattern, "/")
@@ -32,6 +36,10 @@ func compile(pattern string) (g glob, _ error) {
 		start = "(?:^|/)"
 	default:
 		g.names = strings.Count(pattern, "/") + 1
+	}
+	if !hasWildcard(pattern) { // then a backslash is an ordinary character
+		g.literal = pattern
+		return g, nil
 	}
 	expr, err := translate(pattern)
 	if err != nil {
@@ -55,6 +63,9 @@ func (g glob) matches(path string, isDir bool) bool {
 		}
 		path = path[slash+1:]
 	}
+	if g.expr == nil {
+		return strings.HasPrefix(g.literal, g.prefix) && g.literal[len(g.prefix):] == path
+	}
 	if g.withDir && isDir {
 		path += "/"
 	}
@@ -75,9 +86,6 @@ func widen(text string) string {
 
 // translate turns wildcards into a regular expression.
 func translate(pattern string) (string, error) {
-	if !strings.ContainsAny(pattern, "*?[") { // then a backslash is an ordinary character
-		return regexp.QuoteMeta(widen(pattern)), nil
-	}
 	var expr strings.Builder
 	for pattern != "" {
 		var part string
@@ -126,10 +134,16 @@ func cutClass(text string) (expr, rest string, err error) {
 		}
 	}
 	var class []byte
-	for c, isMember := range members {
-		if isMember != negated && c != '/' {
-			class = fmt.Appendf(class, `\x%02x`, c)
+	accepts := func(c int) bool { return c < len(members) && members[c] != negated && c != '/' }
+	for c := 0; c < len(members); c++ {
+		if !accepts(c) {
+			continue
 		}
+		low := c
+		for accepts(c + 1) {
+			c++
+		}
+		class = fmt.Appendf(class, `\x%02x-\x%02x`, low, c)
 	}
 	if class == nil {
 		return "", "", errors.New("its [...] matches nothing")

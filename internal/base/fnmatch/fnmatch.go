@@ -16,6 +16,9 @@ type Pattern []element
 // element accepts one character. nil stands for a star.
 type element func(rune) bool
 
+// maxPatternBytes bounds the time of a match, which is the product of both lengths.
+const maxPatternBytes = 4096
+
 var errUnfinished = errors.New(`it ends within [...] or after a backslash: write \[ or \\ for the character`)
 
 var classes = map[string]element{
@@ -36,8 +39,11 @@ var classes = map[string]element{
 func isAlphanumeric(c rune) bool { return unicode.IsLetter(c) || unicode.IsDigit(c) }
 func isVisible(c rune) bool      { return unicode.IsPrint(c) && c != ' ' }
 
-// Compile refuses a pattern that is unfinished, or names an unknown class.
+// Compile refuses a pattern that is too long or unfinished, or names an unknown class.
 func Compile(pattern string) (p Pattern, err error) {
+	if len(pattern) > maxPatternBytes {
+		return nil, fmt.Errorf("it is longer than %d bytes", maxPatternBytes)
+	}
 	for pattern != "" {
 		var next element
 		switch pattern[0] {

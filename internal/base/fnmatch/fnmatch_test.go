@@ -50,3 +50,13 @@ func TestBytesSlashesAndBadPatterns(t *testing.T) {
 		}
 	}
 }
+
+func TestALongPatternIsRefused(t *testing.T) {
+	longest := strings.Repeat("*a", maxPatternBytes/2)
+	if matches, err := Match(longest, strings.Repeat("a", 255)); matches || err != nil {
+		t.Errorf("the longest pattern: %v, %v", matches, err)
+	}
+	if _, err := Compile(longest + "a"); err == nil || !strings.Contains(err.Error(), "longer than 4096 bytes") {
+		t.Errorf("a longer pattern: %v", err)
+	}
+}

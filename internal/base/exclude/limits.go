@@ -1,0 +1,74 @@
+package exclude
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+const (
+	maxPatternBytes = 4096
+	// A pattern with wildcards takes kilobytes as a regular expression. Others take little more than their text.
+	maxPatterns      = 100_000
+	maxWildcards     = 10_000
+	maxWildcardBytes = 256 << 10
+	// A formerPattern tries every combination of its choices on every entry.
+	maxBraces       = 32
+	maxCombinations = 1024
+)
+
+// Budget limits the patterns of one command. The zero value has all of it left.
+type Budget struct{ patterns, wildcards, wildcardBytes int }
+
+// ErrTooMany is the error of a Budget that is used up.
+var ErrTooMany = errors.New("there are too many patterns")
+
+// Take counts a pattern.
+func (b *Budget) Take(pattern string) error {
+	b.patterns++
+	if hasWildcard(pattern) {
+		b.wildcards++
+		b.wildcardBytes += len(pattern)
+	}
+	if b.patterns > maxPatterns || b.wildcards > maxWildcards || b.wildcardBytes > maxWildcardBytes {
+		return fmt.Errorf("%w: the limit is %d, of which %d with %d KiB in all may have wildcards; exclude whole directories instead",
+			ErrTooMany, maxPatterns, maxWildcards, maxWildcardBytes>>10)
+	}
+	return nil
+}
+
+func hasWildcard(pattern string) bool { return strings.ContainsAny(pattern, "*?[") }
+
+// checkCost refuses a pattern that would be slow to compile or to match.
+func checkCost(pattern string) error {
+	switch {
+	case len(pattern) > maxPatternBytes:
+		return fmt.Errorf("it is longer than %d bytes", maxPatternBytes)
+	case strings.Count(pattern, "{") > maxBraces:
+		return fmt.Errorf("it has more than %d opening braces: write several patterns", maxBraces)
+	case combinations(pattern) > maxCombinations:
+		return fmt.Errorf("its {A,B} stand for more than %d patterns: use a wildcard", maxCombinations)
+	}
+	return nil
+}
+
+// combinations returns an upper bound on the patterns that the choices stand for, or a number above
+// maxCombinations. Each comma counts for the innermost group that is open.
+func combinations(pattern string) int {
+	product := 1
+	var open []int // the choices of each group so far
+	for i := 0; i < len(pattern) && product <= maxCombinations; i++ {
+		switch last := len(open) - 1; {
+		case pattern[i] == '\\':
+			i++
+		case pattern[i] == '{':
+			open = append(open, 1)
+		case pattern[i] == ',' && last >= 0:
+			product = product / open[last] * (open[last] + 1)
+			open[last]++
+		case pattern[i] == '}' && last >= 0:
+			open = open[:last]
+		}
+	}
+	return product
+}
