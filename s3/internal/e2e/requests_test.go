@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"net"
@@ -77,6 +79,29 @@ func readResponse(t *testing.T, conn net.Conn) string {
 	body, err := io.ReadAll(resp.Body)
 	must(t, err)
 	return resp.Status + " " + string(body)
+}
+
+func TestADocumentHasLimits(t *testing.T) {
+	gateway := startGateway(t)
+	b := newBucket(t, gateway)
+	deletion, completion := "/"+*b.name+"?delete", "/"+*b.name+"/k?uploadId=1"
+	for _, c := range []struct{ method, target, body, want string }{
+		{"POST", deletion, "<Delete>" + strings.Repeat("<a>", 1<<20), "more than 16 deep"},
+		{"POST", deletion, "<Delete>" + strings.Repeat("<Object/>", 200_000), "more than 200000 elements"},
+		{"POST", completion, "<CompleteMultipartUpload" + strings.Repeat(` a=""`, 1<<19) + "/>", "more than 64 KiB"},
+		{"POST", completion, "<CompleteMultipartUpload>" + strings.Repeat("<Part><PartNumber>1</PartNumber><ETag>e</ETag></Part>", 10_000) +
+			"</CompleteMultipartUpload>", "NoSuchUpload"},
+		{"PUT", "/" + *b.name + "/k?tagging", "<Tagging>" + strings.Repeat("<a>", 22_000), "MaxMessageLengthExceeded"},
+	} {
+		sum := sha256.Sum256([]byte(c.body))
+		request := rawRequest{method: c.method, target: c.target, body: c.body}
+		if c.target == deletion {
+			request.headers = map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])}
+		}
+		if got := request.send(t, gateway); !strings.Contains(got, c.want) {
+			t.Errorf("%s %s %.40q: want %s, got %s", c.method, c.target, c.body, c.want, got)
+		}
+	}
 }
 
 func TestABadRequestChangesNothing(t *testing.T) {

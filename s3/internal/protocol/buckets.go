@@ -86,12 +86,13 @@ const bucketOwner = "capstan"
 
 var noGrants = []byte(`{"Owner":"` + bucketOwner + `"}`)
 
-// GetBucketAcl returns one without grants.
+// GetBucketAcl returns one without grants. The library asks for it between the check of a signature and
+// the parsing of a document, so this is also the place to refuse a costly one.
 func (be *Backend) GetBucketAcl(ctx context.Context, in *s3.GetBucketAclInput) ([]byte, error) {
 	if request := httpOf(ctx); request.IsGet() && request.QueryArgs().Has("acl") {
 		return noGrants, be.check(ctx, *in.Bucket)
 	}
-	return noGrants, nil
+	return noGrants, checkPosted(httpOf(ctx))
 }
 
 // GetBucketPolicy says that there is none.

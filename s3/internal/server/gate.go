@@ -14,9 +14,12 @@ import (
 	"github.com/capstan-fs/capstan/s3/internal/protocol"
 )
 
-// maxDocumentBytes bounds a body that is no upload, which the library reads into memory. The largest is
-// a completion of 10 000 parts.
-const maxDocumentBytes = 4 << 20
+// These bound a body that is no upload, which the library reads into memory.
+const (
+	maxDocumentBytes = 4 << 20 // the largest is a completion of 10 000 parts
+	// The XML of a PUT has ten tags at most. Only its size bounds its depth and its elements.
+	maxPutDocumentBytes = 64 << 10
+)
 
 // gate refuses what the library would mishandle, and corrects its responses.
 func gate(meter metrics.Manager, region string) fiber.Handler {
@@ -79,6 +82,8 @@ func admit(r *fasthttp.Request) (isUpload bool, _ s3err.S3Error) {
 		return true, nil
 	case r.Header.ContentLength() == chunkedLength:
 		return false, s3err.GetAPIError(s3err.ErrMissingContentLength)
+	case r.Header.IsPut() && r.Header.ContentLength() > maxPutDocumentBytes:
+		return false, s3err.GetMaxMessageLengthExceeded(maxPutDocumentBytes)
 	case r.Header.ContentLength() > maxDocumentBytes:
 		return false, s3err.GetMaxMessageLengthExceeded(maxDocumentBytes)
 	}

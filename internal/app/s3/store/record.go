@@ -125,10 +125,12 @@ func recordOf(d client.Description) record {
 
 func coversExactly(runs []Run, size uint64) bool {
 	var total uint64
+	left := int32(MaxParts)
 	for _, run := range runs {
-		if run.Size < 0 || run.Size > MaxPartBytes || run.Count < 1 || run.Count > MaxParts {
+		if run.Size < 0 || run.Size > MaxPartBytes || run.Count < 1 || run.Count > left {
 			return false
 		}
+		left -= run.Count
 		total += uint64(run.Size) * uint64(run.Count)
 	}
 	return total == size

@@ -52,3 +52,11 @@ func TestRecordsOfVersion040AreRead(t *testing.T) {
 		t.Errorf("metadata without a stamp reads as %v", o.Meta)
 	}
 }
+
+// A user can write the record through a mount, and the gateway visits each part that it names.
+func TestARecordNamesNoMorePartsThanAnUploadHas(t *testing.T) {
+	most := []Run{{Size: 1, Count: MaxParts - 1}, {Size: 0, Count: 1}}
+	if !coversExactly(most, MaxParts-1) || coversExactly(append(most, Run{Count: 1}), MaxParts-1) {
+		t.Errorf("the limit is not %d parts", MaxParts)
+	}
+}
