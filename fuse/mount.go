@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/units"
 )
 
@@ -162,7 +163,7 @@ func mount(dir string, o options, over bool) (int, error) {
 	st, err := os.Stat(dir)
 	if err != nil {
 		if errors.Is(err, syscall.ENOTCONN) {
-			return -1, fmt.Errorf("mountpoint %s: a mount whose process is gone is still there; remove it with: umount -l %s", dir, dir)
+			return -1, fmt.Errorf("mountpoint %s: a mount whose process is gone is still there; remove it with: umount -l %s", dir, printable.Word(dir))
 		}
 		return -1, fmt.Errorf("mountpoint: %w", err)
 	}
@@ -170,7 +171,7 @@ func mount(dir string, o options, over bool) (int, error) {
 		return -1, fmt.Errorf("mountpoint %s is not a directory", dir)
 	}
 	if !over && busy(dir) {
-		return -1, fmt.Errorf("mountpoint %s is busy: something is mounted there already; unmount it first: umount %s", dir, dir)
+		return -1, fmt.Errorf("mountpoint %s is busy: something is mounted there already; unmount it first: umount %s", dir, printable.Word(dir))
 	}
 	fd, err := direct(dir, o)
 	if err == nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -61,7 +62,7 @@ written, synced and read back.`,
 				return err
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "up after %.1f s: %d daemons; mount with\n  capstan mount --conf %s MOUNTPOINT\n",
-				time.Since(began).Seconds(), len(d.Status()), d.ConfPath())
+				time.Since(began).Seconds(), len(d.Status()), printable.Word(d.ConfPath()))
 			for _, dir := range d.Leftovers() {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s was removed (`capstan osd rm`) and is not started: %s may be deleted\n", filepath.Base(dir), dir)
 			}

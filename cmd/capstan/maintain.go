@@ -177,7 +177,7 @@ func retireCmd() *cobra.Command {
 		auth.Removal
 	}
 	v := &serverVerb{run: func(ctx context.Context, c *maintain.Cluster, servers []string) (any, string, error) {
-		names, again := strings.Join(servers, ", "), "`capstan server retire "+strings.Join(servers, " ")+"`"
+		names, again := strings.Join(servers, ", "), "`capstan server retire "+printable.Words(servers)+"`"
 		if cancel {
 			return namedServers{servers}, names + " stays in the cluster; start it if it has stopped", c.Command(ctx, "keep", servers)
 		}

@@ -62,7 +62,7 @@ func monAddCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done := fmt.Sprintf("mon.%s is added; on %s, run `capstan mon --name %[1]s --join --data DIR`", name, netaddr.Host(addr))
+			done := fmt.Sprintf("mon.%s is added; on %s, run `capstan mon --name %[1]s --join --data DIR`", printable.Word(name), netaddr.Host(addr))
 			return changeMonitors(cmd, env, done, "add", name, addr, raftAddr)
 		}}
 	f.add(cmd)

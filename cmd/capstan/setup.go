@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -47,7 +48,7 @@ func initCmd() *cobra.Command {
 				return err
 			}
 			cmd.PrintErrf("Created a cluster. Its admin key is in %s.\nStart it with: capstan server --dir %s\n"+
-				"Other servers join with this token, which expires in %v:\n", o.ConfPath(), o.Dir, units.Interval(ttl))
+				"Other servers join with this token, which expires in %v:\n", o.ConfPath(), printable.Word(o.Dir), units.Interval(ttl))
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), token)
 			return err
 		}}
@@ -73,9 +74,9 @@ func joinCmd() *cobra.Command {
 			switch {
 			case err != nil:
 			case o.Client:
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Joined as a client. Mount with: capstan mount --conf %s DIR\n", o.ConfPath())
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Joined as a client. Mount with: capstan mount --conf %s DIR\n", printable.Word(o.ConfPath()))
 			default:
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Joined as server %s. Start it with: capstan server --dir %s\n", name, o.Dir)
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Joined as server %s. Start it with: capstan server --dir %s\n", name, printable.Word(o.Dir))
 			}
 			return err
 		}}

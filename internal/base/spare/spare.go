@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/repairlog"
 )
 
@@ -87,7 +88,7 @@ func Mend(path string, check Check) error {
 		return restore(path, saved, damage)
 	}
 	if invalid != nil && !bytes.Equal(v.content, saved.Content) {
-		return fmt.Errorf("%s: %w; correct it, or go back to its last good version with `mv %[1]s %[1]s.bad`", path, invalid)
+		return fmt.Errorf("%s: %w; correct it, or go back to its last good version with `mv %[1]s %[1]s.bad`", printable.Word(path), invalid)
 	}
 	return save(path, v, saved)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -133,7 +134,7 @@ func checkBlank(d *blockdev.Device) error {
 	if err != nil || content == "" {
 		return err
 	}
-	return fmt.Errorf("%s holds %s; choose a blank device, or destroy its content with `capstan osd wipe %[1]s`", d.Name(), content)
+	return fmt.Errorf("%s holds %s; choose a blank device, or destroy its content with `capstan osd wipe %[1]s`", printable.Word(d.Name()), content)
 }
 
 // findDevice returns the path of the store's device. Device names can change at boot, so it also

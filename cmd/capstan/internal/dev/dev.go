@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/shell/monlist"
@@ -61,7 +62,7 @@ func Open(dir string) (*Cluster, error) {
 	}
 	m, err := datadir.ReadMeta(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s holds no cluster: `capstan dev up --dir %s` makes one", dir, dir)
+		return nil, fmt.Errorf("%s holds no cluster: `capstan dev up --dir %s` makes one", dir, printable.Word(dir))
 	}
 	if err != nil {
 		return nil, err

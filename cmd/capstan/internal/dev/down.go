@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // Down stops the processes that Up started, and no others: first the MDS, which still needs
@@ -29,7 +30,7 @@ func (d *Cluster) Kill(names ...string) error {
 	var ps []proc.Process
 	for _, name := range names {
 		if !slices.Contains(d.known(), name) {
-			return fmt.Errorf("%s has no daemon %s: `capstan dev status --dir %s` lists them", d.Dir, name, d.Dir)
+			return fmt.Errorf("%s has no daemon %s: `capstan dev status --dir %s` lists them", d.Dir, name, printable.Word(d.Dir))
 		}
 		p, err := proc.Load(d.runPath(name))
 		if errors.Is(err, fs.ErrNotExist) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -19,7 +20,7 @@ func (d *Cluster) secure() error {
 	}
 	for _, daemon := range d.Status() {
 		if daemon.PID != 0 {
-			return fmt.Errorf("%s is running as an open cluster: unmount it and run `capstan dev down --dir %s` first, or secure it while it runs with `capstan auth enable`", d.Dir, d.Dir)
+			return fmt.Errorf("%s is running as an open cluster: unmount it and run `capstan dev down --dir %s` first, or secure it while it runs with `capstan auth enable`", d.Dir, printable.Word(d.Dir))
 		}
 	}
 	seed, err := auth.NewSeed(c.Cluster)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 )
@@ -36,7 +37,7 @@ func AssignClasses(ctx context.Context, env *connect.Env, say func(line string))
 		case class == "": // by its configuration
 		case pool != "":
 			say(fmt.Sprintf("%s has no device class: `capstan osd crush class %s %s` sets it, and moves data of pool %s there",
-				names[i], ids[i], class, pool))
+				names[i], ids[i], printable.Word(class), pool))
 		default:
 			if _, err := env.MonCommand(ctx, "osd", "crush", "class", ids[i], class); err != nil {
 				failure = errors.Join(failure, fmt.Errorf("set the class of %s: %w", names[i], err))

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -196,12 +197,12 @@ func (o Setup) checkUnchanged(s *state) error {
 	}
 	for _, path := range o.OSDs {
 		if abs, err := filepath.Abs(path); err != nil || s.findDisk(abs) < 0 {
-			return fmt.Errorf("%s has already joined: add the disk with `capstan server --osd %s`", o.Dir, path)
+			return fmt.Errorf("%s has already joined: add the disk with `capstan server --osd %s`", o.Dir, printable.Word(path))
 		}
 	}
 	for _, value := range o.OSDDBs {
 		if d, dir, err := s.parseDatabase(value); err != nil || d.DB != dir {
-			return fmt.Errorf("%s has already joined: use `capstan server --osd-db %s`", o.Dir, value)
+			return fmt.Errorf("%s has already joined: use `capstan server --osd-db %s`", o.Dir, printable.Word(value))
 		}
 	}
 	return nil

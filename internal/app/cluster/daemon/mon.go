@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/metrics"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
 	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
@@ -79,7 +80,7 @@ func askForMonitors(ctx context.Context, e *connect.Env, name string) ([]cluster
 	defer m.Close()
 	current := m.MonMap()
 	if _, ok := current.ByName(name); !ok {
-		return nil, fmt.Errorf("there is no mon.%s: add it with `capstan mon add %[1]s HOST`", name)
+		return nil, fmt.Errorf("there is no mon.%s: add it with `capstan mon add %[1]s HOST`", printable.Word(name))
 	}
 	if len(current.Mons) == 1 {
 		return nil, fmt.Errorf("mon.%s is already running at %s", name, current.Mons[0].Addr)

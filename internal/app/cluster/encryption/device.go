@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/internal/base/luks"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 	"github.com/capstan-fs/capstan/internal/base/spare"
 	"github.com/capstan-fs/capstan/wire"
@@ -224,7 +225,7 @@ func checkBlank(d *blockdev.Device) error {
 	if err != nil || content == "" {
 		return err
 	}
-	return fmt.Errorf("%s holds %s; choose a blank device, or destroy its content with `capstan osd wipe %[1]s`", d.Name(), content)
+	return fmt.Errorf("%s holds %s; choose a blank device, or destroy its content with `capstan osd wipe %[1]s`", printable.Word(d.Name()), content)
 }
 
 func checkSize(d *blockdev.Device) error {

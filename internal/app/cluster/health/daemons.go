@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
@@ -55,7 +56,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Inf
 			return false
 		}
 		if n, o := recentSlowOps(r.Ops, st.Started, cmp.Or(st.Now, time.Now())); n > 0 {
-			add(warn("SLOW_OPS", name, fmt.Sprintf("`capstan daemon %s slow` names the stages", name), "slow operations in the last minute: %d; the newest took %.1f s: %s, %s: %s", n, o.Ms/1000, o.What, o.Stage, o.Owner))
+			add(warn("SLOW_OPS", name, fmt.Sprintf("`capstan daemon %s slow` names the stages", printable.Word(name)), "slow operations in the last minute: %d; the newest took %.1f s: %s, %s: %s", n, o.Ms/1000, o.What, o.Stage, o.Owner))
 		}
 		return true
 	}

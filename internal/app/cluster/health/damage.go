@@ -48,7 +48,7 @@ func damageWarning(daemon string, d mds.Damage) Warning {
 		named = append(named, f.Error)
 	}
 	if more := d.Count - len(named); more > 0 {
-		named = append(named, fmt.Sprintf("%d more, which `capstan daemon %s damage` shows", more, daemon))
+		named = append(named, fmt.Sprintf("%d more, which `capstan daemon %s damage` shows", more, printable.Word(daemon)))
 	}
 	return warn("METADATA_DAMAGED", daemon, "", "%s", strings.Join(named, "; "))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/wire"
@@ -19,15 +20,15 @@ func (s *Status) addMaintenance(ctx context.Context, e *connect.Env, m *monc.Cli
 	rows, err := connect.Maintenance(ctx, m)
 	for _, r := range rows {
 		if !r.HeldUntil.IsZero() {
-			s.warn(warn("SERVER_HELD", r.Server, fmt.Sprintf("`capstan server release %s` ends the hold earlier", r.Server),
+			s.warn(warn("SERVER_HELD", r.Server, fmt.Sprintf("`capstan server release %s` ends the hold earlier", printable.Word(r.Server)),
 				"the data of %s stays in place until %s", r.Server, r.HeldUntil.Local().Format(time.DateTime+" MST")))
 		}
 		if r.MDSStopped {
-			s.warn(warn("MDS_STOPPED", r.Server, fmt.Sprintf("`capstan server start-mds %s` starts it", r.Server),
+			s.warn(warn("MDS_STOPPED", r.Server, fmt.Sprintf("`capstan server start-mds %s` starts it", printable.Word(r.Server)),
 				"the MDS of %s was stopped by an administrator", r.Server))
 		}
 		if r.Retirement != "" {
-			s.warn(warn("SERVER_RETIRING", r.Server, fmt.Sprintf("`capstan server retire %s` shows the progress and finishes it; --cancel keeps the server", r.Server),
+			s.warn(warn("SERVER_RETIRING", r.Server, fmt.Sprintf("`capstan server retire %s` shows the progress and finishes it; --cancel keeps the server", printable.Word(r.Server)),
 				"%s is being retired", r.Server))
 		}
 	}

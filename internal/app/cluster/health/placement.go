@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/crush"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/mon"
 )
 
@@ -28,7 +29,7 @@ func placementWarnings(om *clustermap.OSDMap) (out []Warning) {
 		}
 		osds, replicas := len(om.DataDevices(class)), int(max(pool.PGNum, pool.PGTarget))*pool.Size
 		if want := mon.DataPGsFor(osds); id == mon.DataPool && osds >= manyOSDs && replicas < fewPGsPerOSD*osds && pool.PGNum < want {
-			out = append(out, warn("POOL_FEW_PGS", subject, fmt.Sprintf("`capstan mon finalize` after an upgrade, and `capstan pool set %s pg_num %d`", pool.Name, want),
+			out = append(out, warn("POOL_FEW_PGS", subject, fmt.Sprintf("`capstan mon finalize` after an upgrade, and `capstan pool set %s pg_num %d`", printable.Word(pool.Name), want),
 				"pool %s has %d PG replicas for each OSD, so they fill unevenly", pool.Name, replicas/osds))
 		}
 		if pool.Size > 1 && domain == crush.Host && !mon.HostChosen(pool) {
@@ -40,7 +41,7 @@ func placementWarnings(om *clustermap.OSDMap) (out []Warning) {
 
 // widerDomainWarning reports racks or zones that a pool with the failure domain host ignores.
 func widerDomainWarning(om *clustermap.OSDMap, pool clustermap.Pool, class string) []Warning {
-	set := fmt.Sprintf("`capstan pool set %s failure_domain", pool.Name)
+	set := fmt.Sprintf("`capstan pool set %s failure_domain", printable.Word(pool.Name))
 	wider, do := om.WidestDomain(class, pool.Size), set+" auto` spreads them, which moves data"
 	for t := crush.Rack; wider == crush.Host && t <= crush.Zone; t++ {
 		switch n, outside := om.CountDomains(class, t); {

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // Repair is an element of the answer to a daemon's admin command "repairs".
@@ -23,7 +25,7 @@ func repairWarnings(repairs map[string][]Repair) (out []Warning) {
 				continue
 			}
 			seen[r] = true
-			do := fmt.Sprintf("check that disk; `capstan daemon %s clear-repairs` ends the warning", name)
+			do := fmt.Sprintf("check that disk; `capstan daemon %s clear-repairs` ends the warning", printable.Word(name))
 			if strings.HasPrefix(name, "osd.") {
 				do = "run `capstan pg deep-scrub all`, and " + do
 			}

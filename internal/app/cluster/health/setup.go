@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/monlist"
 	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 )
@@ -37,7 +38,7 @@ func setupWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.M
 	for _, id := range slices.Sorted(maps.Keys(om.Pools)) {
 		p := om.Pools[id]
 		if p.Size == 1 && !trial {
-			out = append(out, warn("POOL_SIZE_ONE", "pool "+p.Name, fmt.Sprintf("join more servers, or run `capstan pool set %s size 3`", p.Name),
+			out = append(out, warn("POOL_SIZE_ONE", "pool "+p.Name, fmt.Sprintf("join more servers, or run `capstan pool set %s size 3`", printable.Word(p.Name)),
 				"pool %s has size 1: with one replica, a failed disk loses data", p.Name))
 		}
 		if shared[id] > 0 {

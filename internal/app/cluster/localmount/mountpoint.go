@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/fuse/guard"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // CheckMountpoint reports why dir cannot be mounted on. An unresponsive mount there does not hang
@@ -27,17 +28,17 @@ func CheckMountpoint(dir string) error {
 		case mountDead:
 			return nil
 		case mountUnresponsive:
-			return fmt.Errorf("mountpoint %s holds a mount that does not answer: `capstan umount --force %s` gives it up", dir, dir)
+			return fmt.Errorf("mountpoint %s holds a mount that does not answer: `capstan umount --force %s` gives it up", dir, printable.Word(dir))
 		}
 		if !m.isCapstan() {
 			return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (-o overmount mounts on top of it)", dir, m.Type)
 		}
-		return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (capstan umount %s)", dir, m.Type, dir)
+		return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (capstan umount %s)", dir, m.Type, printable.Word(dir))
 	}
 	fi, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return fmt.Errorf("mountpoint %s does not exist: make it first (mkdir -p %s)", dir, dir)
+		return fmt.Errorf("mountpoint %s does not exist: make it first (mkdir -p %s)", dir, printable.Word(dir))
 	case err != nil:
 		return fmt.Errorf("mountpoint %s: %w", dir, err)
 	case !fi.IsDir():
@@ -205,5 +206,5 @@ func stepsAside(m *Info) bool {
 }
 
 func busyError(dir, point string) error {
-	return fmt.Errorf("%s is busy%s: close what uses it, or detach it now with capstan umount --lazy %s", dir, UsedBy(point), dir)
+	return fmt.Errorf("%s is busy%s: close what uses it, or detach it now with capstan umount --lazy %s", dir, UsedBy(point), printable.Word(dir))
 }

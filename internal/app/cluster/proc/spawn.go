@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/inherited"
 )
 
@@ -118,9 +119,9 @@ func spawn(ctx context.Context, wrapper []string, logPath string, wait time.Dura
 		return pid, "", ctx.Err()
 	}
 	if errors.Is(err, io.EOF) {
-		return pid, "", fmt.Errorf("`capstan %s` exited during start-up; the end of %s:\n%s", strings.Join(args, " "), logPath, tail(logPath, 1000))
+		return pid, "", fmt.Errorf("`capstan %s` exited during start-up; the end of %s:\n%s", printable.Words(args), logPath, tail(logPath, 1000))
 	}
-	return pid, "", fmt.Errorf("`capstan %s` is %w after %v; see %s", strings.Join(args, " "), ErrNotReady, wait, logPath)
+	return pid, "", fmt.Errorf("`capstan %s` is %w after %v; see %s", printable.Words(args), ErrNotReady, wait, logPath)
 }
 
 func tail(path string, n int64) string {

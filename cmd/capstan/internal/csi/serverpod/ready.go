@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/maintain"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -137,7 +138,7 @@ func (v view) checkStop(verdict maintain.Verdict) error {
 	text := fmt.Sprintf("no server is ready while %s cannot stop: %s", strings.Join(verdict.Servers, ", "), verdict.Why())
 	for _, s := range v.Servers {
 		if !v.hasPod(s.Name) && s.OSDsUp == 0 {
-			text += fmt.Sprintf("; if %s is gone for good, run `capstan server rm %[1]s`", s.Name)
+			text += fmt.Sprintf("; if %s is gone for good, run `capstan server rm %[1]s`", printable.Word(s.Name))
 		}
 	}
 	return errors.New(text)

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/mon"
@@ -176,7 +177,7 @@ func (s *server) join(ctx context.Context, admin *conf.Config) error {
 		return err
 	}
 	if err := keys.Revoke(ctx, former.Key); err != nil {
-		s.Log.Warn().Err(err).Msgf("run `capstan auth revoke %s`", former.Key)
+		s.Log.Warn().Err(err).Msgf("run `capstan auth revoke %s`", printable.Word(former.Key))
 	}
 	return nil
 }
