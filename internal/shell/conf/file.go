@@ -12,7 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/smalltoml"
 
 	"github.com/BurntSushi/toml"
 
@@ -42,7 +44,7 @@ var ErrLocked = errors.New("encrypted and locked")
 func Load(path string) (*Config, error) {
 	b, err := smallfile.Read(path, maxFileMiB)
 	if errors.Is(err, fs.ErrNotExist) && isLocked(path) {
-		return nil, fmt.Errorf("%s is %w: start the server, or run `capstan encryption unlock %s`", path, ErrLocked, filepath.Dir(path))
+		return nil, fmt.Errorf("%s is %w: start the server, or run `capstan encryption unlock %s`", path, ErrLocked, printable.Word(filepath.Dir(path)))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("no configuration at %s: name one with --conf FILE or $CAPSTAN_CONF (`capstan init`, `join` and `dev up` write capstan.conf in their --dir); %s", path, needsKey)
@@ -61,10 +63,10 @@ func Load(path string) (*Config, error) {
 	return c, err
 }
 
-// Parse reads the text of a file over the defaults. All mistakes are reported at once.
+// Parse reads the text of a file over the defaults. Up to maxMistakes are reported at once.
 func Parse(text string) (*Config, error) {
 	var raw map[string]any
-	if _, err := toml.Decode(text, &raw); err != nil {
+	if _, err := smalltoml.Decode(text, &raw); err != nil {
 		var pe toml.ParseError
 		if errors.As(err, &pe) {
 			return nil, syntaxError(text, pe)
@@ -79,6 +81,10 @@ func Parse(text string) (*Config, error) {
 	sort.Strings(keys)
 	var errs []error
 	for _, key := range keys {
+		if len(errs) == maxMistakes {
+			errs = append(errs, errors.New("the other settings were not checked"))
+			break
+		}
 		k, err := Lookup(key)
 		if err == nil {
 			err = k.setFrom(c, raw[key], FromFile)
@@ -114,6 +120,9 @@ func Lookup(name string) (*Knob, error) {
 	for i := range Knobs {
 		if Knobs[i].Name == name {
 			return &Knobs[i], nil
+		}
+		if len(name)-len(Knobs[i].Name) >= bestDistance { // the distance is no less, and costs time for each byte
+			continue
 		}
 		if d := distance(name, Knobs[i].Name); d < bestDistance {
 			best, bestDistance = Knobs[i].Name, d
@@ -259,6 +268,9 @@ func Docs() string {
 
 // maxFileMiB limits a configuration, which has a few keys and certificates.
 const maxFileMiB = 4
+
+// maxMistakes keeps the answer to a wrong file short.
+const maxMistakes = 20
 
 const needsKey = "this command needs a configuration with a key of the cluster. These work through a mount without one: " +
 	"du, find, undelete, snap versions, snap ls DIR, quota report, sync, lost and watch"

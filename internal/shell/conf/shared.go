@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // Scope says who reads a setting that can be set for the whole cluster, and when.
@@ -120,14 +122,14 @@ func ParseShared(name, text string) (string, error) {
 		return "", err
 	}
 	if text == "" || len(text) > maxSharedBytes {
-		return "", fmt.Errorf("%s needs a value of 1 to %d bytes; `capstan config unset %[1]s` removes it", name, maxSharedBytes)
+		return "", fmt.Errorf("%s needs a value of 1 to %d bytes; `capstan config unset %[1]s` removes it", printable.Word(name), maxSharedBytes)
 	}
 	c := &Config{}
 	if err := k.Set(c, text); err != nil {
 		return "", err
 	}
 	if k.Value(c) == "" {
-		return "", fmt.Errorf("%s = %q: the list is empty; `capstan config unset %[1]s` removes it", name, text)
+		return "", fmt.Errorf("%s = %q: the list is empty; `capstan config unset %[1]s` removes it", printable.Word(name), text)
 	}
 	return k.Value(c), nil
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/BurntSushi/toml"
+
+	"github.com/capstan-fs/capstan/internal/base/smalltoml"
 )
 
 // choice normalises a value of a setting with a fixed list of them.
@@ -73,7 +75,7 @@ func quotingFix(line string) string {
 }
 
 func validTOML(text string) bool {
-	_, err := toml.Decode(text, &struct{}{})
+	_, err := smalltoml.Decode(text, &struct{}{})
 	return err == nil
 }
 

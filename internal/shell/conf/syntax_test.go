@@ -46,3 +46,19 @@ func TestSyntaxErrorsNameTheFix(t *testing.T) {
 		}
 	}
 }
+
+func TestAWrongFileGetsAShortAnswer(t *testing.T) {
+	var unknown strings.Builder
+	for i := range 1000 {
+		fmt.Fprintf(&unknown, "setting%d = 1\n", i)
+	}
+	for text, want := range map[string]string{
+		"a = " + strings.Repeat("{a=", 100): "line 1: lists and tables are nested",
+		unknown.String():                    "the other settings were not checked",
+	} {
+		_, err := Parse(text)
+		if said := fmt.Sprint(err); !strings.Contains(said, want) || strings.Count(said, "\n") > maxMistakes {
+			t.Errorf("%.40q: got %.2000s", text, said)
+		}
+	}
+}

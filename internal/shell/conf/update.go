@@ -9,9 +9,8 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/smalltoml"
 	"github.com/capstan-fs/capstan/internal/base/spare"
-
-	"github.com/BurntSushi/toml"
 
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 )
@@ -31,7 +30,11 @@ func defaultFile() string {
 
 // Defines reports whether the file has a setting, be it with the default value.
 func Defines(path, name string) (bool, error) {
-	keys, err := toml.DecodeFile(path, &struct{}{})
+	text, err := smallfile.Read(path, maxFileMiB)
+	if err != nil {
+		return false, err
+	}
+	keys, err := smalltoml.Decode(string(text), &struct{}{})
 	return err == nil && keys.IsDefined(name), err
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/base/smalltoml"
 	"github.com/capstan-fs/capstan/internal/base/spare"
 
 	"github.com/BurntSushi/toml"
@@ -103,7 +104,7 @@ func ReadMeta(dir string) (Meta, error) {
 	if err != nil {
 		return m, err
 	}
-	if err := toml.Unmarshal(b, &m); err != nil {
+	if _, err := smalltoml.Decode(string(b), &m); err != nil {
 		return m, fmt.Errorf("%s is damaged (%w): restore it, or correct it after that of another daemon; the data beside it is not affected", path, err)
 	}
 	if newest := newestFormatOf(m.Role); m.Format > newest {
@@ -121,7 +122,8 @@ func Mend(dir string) error {
 		if len(text) == 0 {
 			return errors.New("it is empty")
 		}
-		return toml.Unmarshal(text, new(map[string]any))
+		_, err := smalltoml.Decode(string(text), new(map[string]any))
+		return err
 	})
 }
 
