@@ -52,6 +52,12 @@ func sqlite(t *trial) {
 	}
 	first.try(".open :memory:") // the close may report the loss
 	db.open(first)
+	// The database and its journal each fail one fsync, if none has reported their loss yet.
+	for range 2 {
+		if db.commit(first) == "" {
+			break
+		}
+	}
 	db.mustCommit(first, 1)
 	t.settle()
 	db.verify()
