@@ -115,7 +115,8 @@
 //
 //   - `full-port`: a server catches up behind a port of 40 Mbit/s with a short queue, while a client streams.
 //     The servers use cubic or BBR.
-//   - `long-queue`: the same with a queue of one second.
+//   - `long-queue`: the same with a queue of one second. A probe may then go unanswered for 3 s, and only
+//     that may cause a quarantine.
 //   - `wrong-clock`: a server's clock is off by hours or days. Commands on other hosts must work, new files
 //     must get the true time, and a purge on that server must spare them. It needs amd64 (package wrongclock).
 //
@@ -148,7 +149,8 @@
 //
 // In these kinds, which are in package requeue, the third host is cut off or paused until a replacement of
 // its program has run on another host. Half of them add a failover. The first program goes on writing
-// after the return. If it had a lock, it must work again once it has closed that file.
+// after the return. If it had a lock, it must work again once it has closed that file, and an fsync has
+// reported each loss.
 //
 //   - `requeue-sqlite`: sqlite3 with any kind of journal, at any point of a transaction. The database
 //     stays sound, and has every confirmed transaction.
