@@ -1,6 +1,7 @@
 package client
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"syscall"
@@ -12,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -118,6 +120,8 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 		return fmt.Appendf(nil, "client%d", c.Instance().Num), nil
 	case name == "ceph.cluster_fsid" && connected:
 		return []byte(net.cfg.Cluster.String()), nil
+	case name == userxattr.Pools && connected:
+		return json.Marshal(net.poolNames())
 	case name == wire.InodeFlagsXattr:
 		flags, err := c.FlagsOf(k, ino)
 		return fmt.Append(nil, uint32(flags)), err

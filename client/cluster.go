@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/rs/zerolog"
@@ -57,6 +58,14 @@ func (m *netCluster) Rank(n wire.Rank) (string, wire.Instance, clustermap.RankSt
 	}
 	r := m.fs.Ranks[n]
 	return r.Daemon.Addr, r.Daemon.Instance, r.State
+}
+
+func (m *netCluster) poolNames() (names []string) {
+	for _, pool := range m.cfg.Maps.OSDMap().Pools {
+		names = append(names, pool.Name)
+	}
+	slices.Sort(names)
+	return names
 }
 
 func (m *netCluster) Changed() <-chan struct{} {

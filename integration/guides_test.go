@@ -200,9 +200,7 @@ case "$*" in
 "enable --now capstan-"*@*.timer) test -e "$units/${3%@*}@.timer" ;;
 "start capstan-purge@"* | "start capstan-migrate@"*)
 	name=${2#*@} unit=$units/${2%@*}@.service
-	eval "$(sed -n 's/^Environment=//p' "$unit")"
-	. "etc/default/${2%@*}.$name"
-	eval "$(sed -n "s,^ExecStart=/usr/bin/,,; T; s/%i/$name/g; s, /etc/default/, etc/default/,; p" "$unit")"
+	eval "$(sed -n "s,^ExecStart=/usr/bin/,,; T; s,%i,etc/default/${2%@*}.$name,; p" "$unit")"
 	;;
 *) echo "the test's systemctl does not know: $*" >&2; exit 1 ;;
 esac

@@ -22,8 +22,8 @@ set -e
 case "$1" in
 enable | start)
 	. etc/default/capstan-mirror.home
-	export SOURCE=$PWD$SOURCE TARGET=$PWD$TARGET EVERY=300ms
-	export COMMAND=$(sed -n 's|^ExecStart=/usr/bin/||p' "$0-mirror.service")
+	printf '%s\n' "SOURCE=$PWD$SOURCE" "TARGET=$PWD$TARGET" EVERY=300ms >mirror.job
+	export COMMAND=$(sed -n 's|%i|./mirror.job|; s|^ExecStart=/usr/bin/||p' "$0-mirror.service")
 	setsid bash -c 'trap "exit" TERM; while true; do eval "$COMMAND"; sleep 1; done' >>log 2>&1 &
 	echo $! >mirror.pid
 	;;

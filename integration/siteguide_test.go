@@ -23,6 +23,7 @@ func TestSiteGuide(t *testing.T) {
 			mountAsFstabSays(t, login, server)
 			continue
 		}
+		step.Command = strings.ReplaceAll(step.Command, "--job ", "--job /etc/default/capstan-purge.")
 		step.Command = strings.ReplaceAll(onHost.ReplaceAllString(step.Command, " ./$1"), " /", "\t/")
 		s.play(page, step)
 	}

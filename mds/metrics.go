@@ -1,9 +1,12 @@
 package mds
 
 import (
+	"fmt"
+	"path"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -30,7 +33,14 @@ func (r *Rank) FindSlow(now, limit int64) (list []SlowOp) {
 		}
 		return strings.Join(texts, "; ")
 	}
-	for _, op := range r.requests.FindSlow(limit, blockers) {
+	name := func(q *request.Request) string {
+		ino := q.Ino.String()
+		if dir, cached := r.Paths([]string{ino})[ino]; cached && !q.IsInternal() {
+			return fmt.Sprintf("%s of %s", q.Verb(), path.Join(dir, usage.Text(q.Name)))
+		}
+		return q.String()
+	}
+	for _, op := range r.requests.FindSlow(limit, name, blockers) {
 		list = append(list, SlowOp(op))
 	}
 	return list

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/msgr"
@@ -78,6 +79,7 @@ It holds the only copy of the private key.`}
 		if id.Role, err = wire.ParseRole(role); err != nil {
 			return "", err
 		}
+		warnOfMissingPath(cmd, id.Path)
 		if out != "-" {
 			return fmt.Sprintf("created %v key %s in %s", id.Role, id.Name, out), createKeyFile(c, id, out)
 		}
@@ -87,6 +89,26 @@ It holds the only copy of the private key.`}
 		}
 		return strings.TrimSpace(created.Text()), nil
 	})
+}
+
+// warnOfMissingPath allows a key for a directory that is yet to be made. It says nothing if the file system does
+// not answer soon, since keys are also made while it is down.
+func warnOfMissingPath(cmd *cobra.Command, path string) {
+	if !filepath.IsAbs(path) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Second)
+	defer cancel()
+	err := withSession(ctx, &confFlags{path: cmd.Flag("conf").Value.String()}, func(s *vfs.Session) error {
+		return s.Do("auth create", func(c *vfs.Call) error {
+			c.K.Cancel = ctx.Done()
+			_, err := c.ResolveDir(path)
+			return err
+		})
+	})
+	if errors.Is(err, unix.ENOENT) {
+		warnf(cmd, "the file system has no directory %s yet; --path counts from its root, and not from a mountpoint", path)
+	}
 }
 
 // createKeyFile leaves both the key and its file, or neither.

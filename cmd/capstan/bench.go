@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/capstanfs"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/iobench"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/units"
@@ -83,6 +84,9 @@ func (f *benchFlags) run(cmd *cobra.Command, dir string) (err error) {
 	var report iobench.Report
 	f.library.Log = cmd.ErrOrStderr()
 	if f.direct {
+		if err := direct.CheckPath(dir); err != nil {
+			return err
+		}
 		report, err = f.RunDirect(cmd.Context(), f.library, f.jobs, dir)
 	} else {
 		f.Clients = slices.Repeat([]iobench.FS{iobench.Local{}}, f.jobs)

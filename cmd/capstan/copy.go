@@ -33,6 +33,6 @@ Progress and failures go to standard error. It succeeds only if all is copied an
 	skipXattrFlag(cmd, &c.SkipXattrs)
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not show progress")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each failure, and one for the totals")
-	cmd.MarkFlagsMutuallyExclusive("dry-run", "verify")
+	exclusive(cmd, "--dry-run copies nothing that could be verified", "dry-run", "verify")
 	return cmd
 }

@@ -2,12 +2,16 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/snapsync"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
@@ -50,7 +54,7 @@ var fromTheRoot = []string{"auth create", "s3 bucket add", "volume adopt", "fsck
 
 // addDirectFlags gives --direct to the verbs that do not declare it themselves.
 func addDirectFlags(cmd *cobra.Command) {
-	verb := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
+	verb := verbOf(cmd)
 	if paths, needsMount := onMounts[verb]; needsMount {
 		withOwnMount(cmd, paths)
 	} else if slices.Contains(fromTheRoot, verb) {
@@ -76,7 +80,7 @@ func withOwnMount(cmd *cobra.Command, paths pathArgs) {
 			args = []string{paths.otherwise}
 		}
 		if !*isDirect || len(args) == 0 {
-			return run(cmd, args)
+			return adviseDirect(run(cmd, args))
 		}
 		m, err := startOwnMount(cmd)
 		if err != nil {
@@ -93,6 +97,18 @@ func withOwnMount(cmd *cobra.Command, paths pathArgs) {
 		}
 		return nil
 	}
+}
+
+// adviseDirect is for a command on a server, which usually has no mount.
+func adviseDirect(err error) error {
+	if err == nil || strings.Contains(err.Error(), "--direct") {
+		return err
+	}
+	points, listErr := localmount.Mountpoints()
+	if errors.Is(err, snapsync.ErrNotOnMount) || errors.Is(err, fs.ErrNotExist) && listErr == nil && len(points) == 0 {
+		return fmt.Errorf("%w; add --direct to count from the root of the file system", err)
+	}
+	return err
 }
 
 func startOwnMount(cmd *cobra.Command) (*direct.Mount, error) {

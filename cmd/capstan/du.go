@@ -38,7 +38,7 @@ holes are included, and a hard-linked file counts only under its oldest name. It
 	cmd.Flags().IntVar(&du.Rows, "rows", 30, "show so many of the largest, or 0 for all")
 	cmd.Flags().BoolVarP(&du.All, "all", "a", false, "list files too")
 	summarize := cmd.Flags().BoolP("summarize", "s", false, "show only each PATH itself")
-	cmd.MarkFlagsMutuallyExclusive("summarize", "depth")
+	exclusive(cmd, "--summarize shows no subdirectories", "summarize", "depth")
 	cmd.Flags().BoolP("human-readable", "h", false, "accepted as by du(1); sizes always have units")
 	cmd.Flags().Bool("help", false, "help for du") // or else it would claim -h
 	order := cmd.Flags().String("sort", "bytes", "sort by bytes or files")

@@ -55,7 +55,7 @@ Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 	cmd.Flags().StringVar(&memory, "memory", "", "use at most this `size` of memory (default half of the host's)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&docs, "docs", false, "print the finding codes as Markdown")
-	cmd.MarkFlagsMutuallyExclusive("repair", "undo")
+	exclusive(cmd, "--undo takes a repair back", "undo", "repair")
 	return cmd
 }
 

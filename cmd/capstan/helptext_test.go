@@ -99,7 +99,8 @@ func checkVerbAndFlags(words []string) error {
 		return fmt.Errorf("no verb %s", args[0])
 	}
 	for _, arg := range args {
-		if name, ok := strings.CutPrefix(arg, "--"); ok && name != "" && cmd.Flag(name) == nil {
+		flag, _, _ := strings.Cut(arg, "=")
+		if name, ok := strings.CutPrefix(flag, "--"); ok && name != "" && cmd.Flag(name) == nil {
 			return fmt.Errorf("no flag %s", arg)
 		}
 	}

@@ -40,6 +40,9 @@ func runProgram() int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends a stop that takes too long
+	for _, problem := range conf.MisspeltVariables(os.Environ()) {
+		logs.Printf("warning: %s\n", printable.Escape(problem))
+	}
 	err := root().ExecuteContext(ctx)
 	stop()
 	if err != nil {
@@ -61,7 +64,9 @@ func root() *cobra.Command {
 		Short:         "Capstan is a distributed POSIX file system",
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
+
+		PersistentPreRunE: checkSlips,
+		RunE:              func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	cmd.SetHelpCommand(&cobra.Command{Hidden: true})
 	group := func(id, title string, cmds ...*cobra.Command) {
@@ -89,7 +94,7 @@ func root() *cobra.Command {
 		fs, authCmd(), encryptionCmd(), csiCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), eventsCmd(), auditCmd(), dfCmd(), topCmd(), dashboardCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), damageCmd(), lockcertCmd(), benchCmd())
-	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), finishMountsCmd(), manPagesCmd(), kubeCmd())
+	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), finishMountsCmd(), manPagesCmd(), kubeCmd(), checkSettingsCmd())
 	addDirectFlags(cmd)
 	answerVersionFlag(cmd)
 	explainArgs(cmd)
@@ -105,7 +110,12 @@ func explainArgs(cmd *cobra.Command) {
 			if check(c, args) == nil {
 				return nil
 			}
-			return fmt.Errorf("say `%s` (--help tells more)", strings.TrimSuffix(c.UseLine(), " [flags]"))
+			for n := len(args) - 1; n >= 0; n-- {
+				if check(c, args[:n]) == nil {
+					return fmt.Errorf("the word %.80q is unexpected: say `%s` (--help tells more)", args[n], synopsis(c))
+				}
+			}
+			return fmt.Errorf("say `%s` (--help tells more)", synopsis(c))
 		}
 	}
 	if cmd.HasParent() && cmd.HasSubCommands() && !needsArgs(cmd) {

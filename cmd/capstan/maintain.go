@@ -199,7 +199,7 @@ func retireCmd() *cobra.Command {
 the servers and removes them, as server rm does. If it is interrupted, repeat it.`})
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "only begin to move the data")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "keep the servers after all, and move their data back")
-	cmd.MarkFlagsMutuallyExclusive("no-wait", "cancel")
+	exclusive(cmd, "--cancel never waits", "cancel", "no-wait")
 	return cmd
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/jobfile"
 	"github.com/capstan-fs/capstan/internal/app/purgelog"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/base/units"
@@ -44,7 +44,10 @@ directory's layout, so new files go where they went before.`}
 	cmd.Flags().IntVarP(&m.Jobs, "jobs", "j", 32, "files to move at a time")
 	cmd.Flags().BoolVarP(&f.printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&f.printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
-	return withRecord(cmd, &f.conf, "migration", purgelog.MigrationPrefix, "POOL")
+	timer := &nightly{conf: &f.conf, noun: "migration", prefix: purgelog.MigrationPrefix,
+		settings: []jobfile.Flag{{Setting: "POOL", Name: "pool"}, {Setting: "UNUSED", Name: "unused", Optional: true}},
+		changes:  func() bool { return !m.DryRun }}
+	return timer.addTo(cmd)
 }
 
 // parse refuses an empty condition, which would move everything when a script's variable is unset.
@@ -85,15 +88,13 @@ func (f *migrateFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	tree := scratch.Tree{Path: args[0]}
-	if f.migration.Exclude, err = scratch.Exclusions(tree.Path, f.patterns, f.patternFiles); err != nil {
+	if units.MayBeMonths(f.unused) {
+		warnf(cmd, "--unused %s means minutes, and not months", f.unused)
+	}
+	if f.migration.Exclude, err = scratch.Exclusions(args[0], f.patterns, f.patternFiles); err != nil {
 		return err
 	}
-	if f.direct {
-		err = direct.CheckPath(tree.Path)
-	} else {
-		tree, err = scratch.OnMountOrFile(tree.Path)
-	}
+	tree, err := treeAt(args[0], f.direct, scratch.OnMountOrFile)
 	if err != nil {
 		return err
 	}

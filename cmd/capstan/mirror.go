@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/jobfile"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/snapsync"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
@@ -34,9 +35,16 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 	out := mirrorPrinter{cmd: cmd}
 	cmd.Flags().BoolVar(&out.statusOnly, "status", false, "only print the lag and what DST lacks, which does not need SRC to be up")
 	cmd.Flags().BoolVar(&out.asJSON, "json", false, "print a line of JSON for each round")
-	cmd.MarkFlagsMutuallyExclusive("every", "status")
-	cmd.MarkFlagsMutuallyExclusive("every", "overwrite") // a service would do it again at each start
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	exclusive(cmd, "--status only prints the state", "status", "every")
+	exclusive(cmd, "a service would overwrite DST again at each start", "overwrite", "every")
+	job := addJobFlag(cmd, jobfile.Spec{Verb: "mirror", Args: []string{"SOURCE", "TARGET"},
+		Flags: []jobfile.Flag{{Setting: "EVERY", Name: "every", Default: "5m"}}})
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if job.given() {
+			if args, err = job.load(); err != nil {
+				return err
+			}
+		}
 		m.Source, m.Target = args[0], args[1]
 		switch {
 		case m.Keep < 1 || m.Keep > snapsync.MaxKeep:

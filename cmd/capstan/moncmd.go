@@ -24,6 +24,7 @@ type word struct {
 	more       int                                    // further arguments that may follow
 	print      func(io.Writer, json.RawMessage) error // nil: a table
 	done       string                                 // what it means for OSD %[1]s that it was done
+	caution    caution                                // may be nil
 }
 
 // monWords makes a verb of commands that the monitors answer.
@@ -38,9 +39,18 @@ func monWords(use, short string, words []word) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				warning := ""
+				if w.caution != nil {
+					if warning, err = w.caution(cmd.Context(), env, args); err != nil {
+						return err
+					}
+				}
 				v, err := env.MonCommand(cmd.Context(), append(append([]string{}, w.ask...), args...)...)
 				if err != nil {
 					return err
+				}
+				if warning != "" {
+					warnf(cmd, "%s", warning)
 				}
 				if w.done != "" && !asJSON {
 					_, err := fmt.Fprintf(cmd.OutOrStdout(), w.done+"\n", strings.TrimPrefix(args[0], "osd."))
@@ -70,14 +80,14 @@ var osdWords = []word{
 
 var crushWords = []word{
 	{use: "move ID zone=Z|rack=R|host=H …", short: "Change an OSD's CRUSH location", ask: []string{"osd", "crush", "move"}, args: 2, more: 2},
-	{use: "weight ID WEIGHT", short: "Set an OSD's CRUSH weight (1 per TiB)", ask: []string{"osd", "crush", "weight"}, args: 2},
+	{use: "weight ID WEIGHT", short: "Set an OSD's CRUSH weight (1 per TiB)", ask: []string{"osd", "crush", "weight"}, args: 2, caution: oddWeight},
 	{use: "class ID CLASS|none", short: "Set an OSD's device class", ask: []string{"osd", "crush", "class"}, args: 2},
 }
 
 var poolWords = []word{
 	{use: "ls", short: "List the pools", ask: []string{"pool", "ls"}},
 	{use: "create NAME [SETTING=VALUE]…", short: "Create a pool, with settings as for set", ask: []string{"pool", "create"}, args: 1, more: 8},
-	{use: "set NAME size|min_size|pg_num N | class|ec_class C | failure_domain D | ec K+M|off | compress on|off", short: "Change a pool's redundancy, PGs, placement or compression", ask: []string{"pool", "set"}, args: 3},
+	{use: "set NAME size|min_size|pg_num N | class|ec_class C | failure_domain D | ec K+M|off | compress on|off", short: "Change a pool's redundancy, PGs, placement or compression", ask: []string{"pool", "set"}, args: 3, caution: lessRedundancy},
 }
 
 var pgWords = []word{

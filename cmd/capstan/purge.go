@@ -12,6 +12,8 @@ import (
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/jobfile"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/base/units"
 )
@@ -25,11 +27,14 @@ func purgeCmd() *cobra.Command {
 	var unused, on, lists string
 	var patterns, patternFiles []string
 	var isDirect bool
+	timer := &nightly{conf: &f, noun: "purge", settings: []jobfile.Flag{{Setting: "UNUSED", Name: "unused"}},
+		changes: func() bool { return purge.Apply }}
 	cmd := &cobra.Command{Use: "purge PATH", Short: "List or delete the files that nobody has used lately",
 		Long: `Lists the files and symbolic links below PATH whose access, modification and change times are all
 older than --unused, by the cluster's clock. With --apply it deletes them. Files that are open on any
 host or are used meanwhile stay, and so do directories without --empty-dirs. Each line has the outcome,
-last use, owner, size and path. The cut-off date and progress go to standard error.`,
+last use, owner, size and path. The cut-off date and progress go to standard error.
+With --job it takes no PATH, and without --apply shows what the timer of that name would delete now.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			age, err := units.DurationWithUnit(unused)
 			switch {
@@ -50,12 +55,7 @@ last use, owner, size and path. The cut-off date and progress go to standard err
 			if purge.Exclude, err = scratch.Exclusions(args[0], patterns, patternFiles); err != nil {
 				return err
 			}
-			tree := scratch.Tree{Path: args[0]}
-			if isDirect {
-				err = direct.CheckPath(args[0])
-			} else {
-				tree, err = scratch.OnMount(args[0])
-			}
+			tree, err := treeAt(args[0], isDirect, scratch.OnMount)
 			if err != nil {
 				return err
 			}
@@ -69,6 +69,11 @@ last use, owner, size and path. The cut-off date and progress go to standard err
 				}
 			}
 			printer.Out, printer.Progress = cmd.OutOrStdout(), cmd.PrintErrln
+			printer.Record = timer.record
+			printer.Spill = cmd.ErrOrStderr()
+			if printer.MayBeMonths = units.MayBeMonths(unused); printer.MayBeMonths {
+				warnf(cmd, "--unused %s means minutes, and not months", unused)
+			}
 			surviveClosedPipe()
 			return printer.Run(cmd.Context(), env, &purge, tree, age)
 		}}
@@ -81,12 +86,24 @@ last use, owner, size and path. The cut-off date and progress go to standard err
 	cmd.Flags().BoolVar(&purge.EmptyDirs, "empty-dirs", false, "also delete old directories that are or become empty")
 	cmd.Flags().StringVar(&on, "on", "", "list what it will delete at this `time`: a date, or a wait such as 7d")
 	cmd.Flags().StringVar(&lists, "by-owner", "", "write a list for each owner into this new `directory`")
-	cmd.MarkFlagsMutuallyExclusive("on", "apply")
+	exclusive(cmd, "--on only lists", "on", "apply")
 	cmd.Flags().BoolVar(&isDirect, "direct", false, directHelp)
 	cmd.Flags().IntVarP(&purge.Jobs, "jobs", "j", 128, "requests in flight")
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
-	return withRecord(cmd, &f, "purge", "", "UNUSED")
+	return timer.addTo(cmd)
+}
+
+// treeAt reads the path of a purge or a migration.
+func treeAt(path string, isDirect bool, onMount func(string) (scratch.Tree, error)) (scratch.Tree, error) {
+	if !isDirect {
+		return onMount(path)
+	}
+	if err := direct.CheckPath(path); err != nil {
+		return scratch.Tree{}, err
+	}
+	points, err := localmount.Mountpoints()
+	return scratch.Tree{Path: path, Mountpoints: points}, err
 }
 
 // purgeDay takes a date for its end, so that the list holds whenever the purge runs on that day.

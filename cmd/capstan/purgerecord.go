@@ -1,101 +1,129 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"syscall"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/jobfile"
 	"github.com/capstan-fs/capstan/internal/app/purgelog"
+	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
-	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
-// spacePatience is how long the record of a finished run waits for the space that the run has freed.
-const spacePatience = time.Minute
+// nightly lets a timer start a command, which then reports to capstan health.
+type nightly struct {
+	conf     *confFlags
+	noun     string // what it calls a run
+	prefix   string // precedes the names of its records
+	settings []jobfile.Flag
+	// changes reports whether the command line asks for more than a preview.
+	changes func() bool
 
-// withRecord lets a command that a timer starts report to capstan health. noun is what it calls a run, and
-// prefix precedes the names of its records. setting is what the timer's file has only for this command.
-func withRecord(cmd *cobra.Command, conf *confFlags, noun, prefix, setting string) *cobra.Command {
-	checkJobFile(cmd, setting)
-	name := cmd.Flags().String("record", "", "let health warn if the "+noun+" of this `name` fails, or stops running")
-	every := cmd.Flags().Duration("record-every", 0, "how often that "+noun+" is meant to run (default 1d)")
-	forget := cmd.Flags().String("forget", "", "only remove the record of this `name`; takes no PATH")
-	cmd.MarkFlagsMutuallyExclusive("record", "forget")
+	job            *jobFlag
+	record, forget string
+	every          time.Duration
+}
+
+func (n *nightly) addTo(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().StringVar(&n.record, "record", "", "let health warn if the "+n.noun+" of this `name` fails, or stops running")
+	cmd.Flags().DurationVar(&n.every, "record-every", 0, "how often that "+n.noun+" is meant to run (default 1d)")
+	cmd.Flags().StringVar(&n.forget, "forget", "", "only remove the record of this `name`; takes no PATH")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("forget") {
 			return cobra.NoArgs(cmd, args)
 		}
 		return cobra.ExactArgs(1)(cmd, args)
 	}
+	every := jobfile.Flag{Setting: "EVERY", Name: "record-every", Optional: true}
+	n.job = addJobFlag(cmd, jobfile.Spec{Verb: cmd.Name(), Args: []string{"DIR"}, Flags: append(n.settings, every)})
+	exclusive(cmd, "--forget only removes a record", "forget", "record")
+	exclusive(cmd, "--forget only removes a record", "forget", "job")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		switch {
-		case cmd.Flags().Changed("forget"):
-			err := withSession(cmd.Context(), conf, func(s *vfs.Session) error { return purgelog.Forget(s, prefix+*forget) })
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "health no longer watches the %s %q\n", noun, *forget)
-			return err
-		case !cmd.Flags().Changed("record"):
-			return run(cmd, args)
-		case !cmd.Flags().Changed("record-every"):
-			*every = 24 * time.Hour
-		case *every < time.Minute:
-			return errors.New("--record-every must be at least 1m")
+		if cmd.Flags().Changed("forget") {
+			return n.forgetRecord(cmd)
 		}
-		if err := purgelog.CheckName(*name); err != nil {
+		args, unusable := n.prepare(cmd, args)
+		start := func() error {
+			if unusable != nil {
+				return unusable
+			}
+			return run(cmd, args)
+		}
+		if !cmd.Flags().Changed("record") {
+			return start()
+		}
+		if err := purgelog.CheckName(n.record); err != nil {
 			return fmt.Errorf("--record: %w", err)
 		}
-		return recordRun(cmd.Context(), conf, purgelog.Record{Name: prefix + *name, Path: args[0]}, *every, func() error { return run(cmd, args) })
+		return n.recordRun(cmd.Context(), strings.Join(args, " "), start)
 	}
 	return cmd
 }
 
-func recordRun(ctx context.Context, conf *confFlags, r purgelog.Record, every time.Duration, run func() error) error {
+// prepare returns the arguments, and why the run must fail. A job has its record by then, so that health
+// also reports a mistake in its file.
+func (n *nightly) prepare(cmd *cobra.Command, args []string) (_ []string, err error) {
+	flags := cmd.Flags()
+	if n.job.given() {
+		if n.changes() {
+			err = flags.Set("record", n.job.name())
+		}
+		err = errors.Join(err, flags.Set("direct", "true"))
+		loaded, loadErr := n.job.load()
+		args = loaded
+		err = cmp.Or(err, loadErr)
+	}
+	switch {
+	case err != nil || !flags.Changed("record-every"):
+	case !flags.Changed("record") && !n.job.given():
+		err = errors.New("--record-every needs --record NAME")
+	case n.every < time.Minute:
+		err = errors.New("--record-every, or EVERY in the file of a job, must be at least 1m")
+	}
+	if n.every < time.Minute {
+		n.every = 24 * time.Hour
+	}
+	return args, err
+}
+
+func (n *nightly) forgetRecord(cmd *cobra.Command) error {
+	err := withSession(cmd.Context(), n.conf, func(s *vfs.Session) error { return purgelog.Forget(s, n.prefix+n.forget) })
+	if err != nil {
+		return err
+	}
+	_, err = printable.Fprintf(cmd.OutOrStdout(), "health no longer watches the %s %q\n", n.noun, n.forget)
+	return err
+}
+
+func (n *nightly) recordRun(ctx context.Context, path string, run func() error) error {
+	name := n.prefix + n.record
 	note := func(write func(context.Context, *vfs.Session) error) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // an interruption is recorded too
 		defer cancel()
-		if err := withSession(ctx, conf, func(s *vfs.Session) error { return write(ctx, s) }); err != nil {
+		if err := withSession(ctx, n.conf, func(s *vfs.Session) error { return write(ctx, s) }); err != nil {
 			return fmt.Errorf("record the run: %w", err)
 		}
 		return nil
 	}
+	begin := func(ctx context.Context, s *vfs.Session) error { return purgelog.Begin(ctx, s, name, path, n.every) }
 	// A purge is most needed when the file system is too full for its record, so it runs anyway.
-	unrecorded := note(func(ctx context.Context, s *vfs.Session) error { return purgelog.Begin(ctx, s, r.Name, r.Path, every) })
+	unrecorded := note(begin)
 	failure := run()
 	end := func(ctx context.Context, s *vfs.Session) error {
 		if unrecorded != nil {
-			if err := purgelog.Begin(ctx, s, r.Name, r.Path, every); err != nil {
+			if err := begin(ctx, s); err != nil {
 				return err
 			}
 		}
-		return purgelog.End(ctx, s, r.Name, failure)
+		return purgelog.End(ctx, s, name, failure)
 	}
-	err := note(end)
-	for waited := time.Duration(0); errors.Is(err, syscall.ENOSPC) && waited < spacePatience && ctx.Err() == nil; waited += time.Second {
-		time.Sleep(time.Second)
-		err = note(end)
-	}
-	return errors.Join(failure, err)
-}
-
-// checkJobFile makes a run fail, and so health warn, if a line of the timer's file has no effect.
-func checkJobFile(cmd *cobra.Command, setting string) {
-	file := cmd.Flags().String("check-settings", "", "fail if systemd would ignore a line of this environment `file`")
-	rules := jobfile.Rules{Settings: []string{"DIR", setting, "EVERY", "CAPSTAN_OPTS"}, IsOfCapstan: conf.IsVariable}
-	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if *file != "" {
-			if err := rules.Check(*file); err != nil {
-				return err
-			}
-		}
-		return run(cmd, args)
-	}
+	return errors.Join(failure, scratch.AwaitRoom(ctx, func() error { return note(end) }))
 }

@@ -32,6 +32,9 @@ func quotaOnCmd() *cobra.Command {
 			} else if d < time.Second {
 				return errors.New("--grace must be at least 1s")
 			}
+			if units.MayBeMonths(*grace) {
+				warnf(cmd, "--grace %s means minutes, and not months", *grace)
+			}
 			name, value = wire.QuotaGraceXattr, *grace
 		}
 		change, err := beginQuotaChange(cmd, args[0])
@@ -72,7 +75,8 @@ func withOwner(cmd *cobra.Command, run func(dir string, owner wire.Owner) error)
 	user := cmd.Flags().String(quotas.User, "", "`name` or number of a user")
 	group := cmd.Flags().String(quotas.Group, "", "`name` or number of a group")
 	fallback := cmd.Flags().Bool(quotas.DefaultUser, false, "each user without limits of their own, except root")
-	cmd.MarkFlagsMutuallyExclusive(quotas.User, quotas.Group, quotas.DefaultUser)
+	exclusive(cmd, "a limit has one owner", quotas.User, quotas.Group, quotas.DefaultUser)
+	exclusive(cmd, "a limit has one owner", quotas.Group, quotas.DefaultUser)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		owner := wire.Everyone
 		switch {
@@ -131,7 +135,17 @@ func quotaRemoveCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return change.store(wire.OwnerQuota{Owner: owner})
+		name := quotas.NewOwners().Describe(owner)
+		old := change.tree.Present.Applying(owner)
+		if err := change.store(wire.OwnerQuota{Owner: owner}); err != nil {
+			return err
+		}
+		if old.Own {
+			warnf(cmd, "%s had the limits %s", name, limitsText(old.Hard, old.Soft))
+		} else {
+			warnf(cmd, "%s had no limits of its own there", name)
+		}
+		return nil
 	})
 }
 

@@ -34,8 +34,8 @@ func beginQuotaChange(cmd *cobra.Command, dir string) (c *quotaChange, err error
 
 func (c *quotaChange) warnOfNesting() {
 	if c.outer != "" {
-		c.cmd.PrintErrln(printable.Escape(fmt.Sprintf("warning: %s now starts a counted tree inside that of %s. The limits of both apply, "+
-			"so to raise a limit of %[2]s, set it there.", c.tree.Dir, c.outer)))
+		warnf(c.cmd, "%s now starts a counted tree inside that of %s. The limits of both apply, "+
+			"so to raise a limit of %[2]s, set it there.", c.tree.Dir, c.outer)
 	}
 }
 
@@ -54,10 +54,14 @@ func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
 	if err := c.tree.Store(rows); err != nil {
 		return err
 	}
-	if len(rows) > 0 {
-		c.warnOfNesting()
+	if len(rows) == 0 {
+		return nil
 	}
-	return c.print(rows)
+	c.warnOfNesting()
+	if err := c.print(rows); err != nil {
+		return err
+	}
+	return c.warnOfStopped(rows)
 }
 
 func (c *quotaChange) preview(rows ...wire.OwnerQuota) error {
@@ -103,6 +107,10 @@ func (c *quotaChange) storeImport(rows []wire.OwnerQuota, dryRun bool) error {
 }
 
 func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) error {
+	old, err := quotas.OfDirectory(dir)
+	if err != nil {
+		return err
+	}
 	if err := quotas.SetDirectory(dir, limits); err != nil {
 		return err
 	}
@@ -110,7 +118,56 @@ func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) err
 	if err != nil {
 		return fmt.Errorf("the quota was set, but cannot be shown: %w", err)
 	}
-	_, err = printable.Fprintf(cmd.OutOrStdout(), "directory %s: %s\n", dir, limitsText(q.Hard, q.Soft))
+	if _, err := printable.Fprintf(cmd.OutOrStdout(), "directory %s: %s\n", dir, limitsText(q.Hard, q.Soft)); err != nil {
+		return err
+	}
+	if lifts(old.Hard, q.Hard) {
+		warnf(cmd, "the directory itself had the limits %s", limitsText(old.Hard, old.Soft))
+	}
+	used, err := quotas.UsedBelow(dir)
+	if over := excess(used, q.Hard); over != "" {
+		warnf(cmd, "%s holds %s, so nobody can write there; to limit one user, remove this limit and add --user", dir, over)
+	}
+	return err
+}
+
+func lifts(old, next wire.QuotaAmount) bool {
+	return old.Bytes != 0 && next.Bytes == 0 || old.Files != 0 && next.Files == 0
+}
+
+// excess names the usage that has reached its limit, or returns "".
+func excess(used, limit wire.QuotaAmount) string {
+	switch {
+	case limit.Bytes != 0 && used.Bytes >= limit.Bytes:
+		return report.Size(used.Bytes)
+	case limit.Files != 0 && used.Files >= limit.Files:
+		return decimal(used.Files) + " files"
+	}
+	return ""
+}
+
+// warnOfStopped names the owners whom changed limits keep from writing.
+func (c *quotaChange) warnOfStopped(changed []wire.OwnerQuota) error {
+	const shown = 10
+	rows, err := quotas.Usage(c.tree.Dir)
+	isChanged := map[wire.Owner]bool{}
+	for _, row := range changed {
+		isChanged[row.Owner] = true
+	}
+	owners, stopped := quotas.NewOwners(), 0
+	for _, row := range rows {
+		followsDefault := !row.Own && row.Owner.Kind() == wire.OwnerUser && isChanged[wire.DefaultUser]
+		over := excess(row.Used, row.Hard)
+		if over == "" || !isChanged[row.Owner] && !followsDefault {
+			continue
+		}
+		if stopped++; stopped <= shown {
+			warnf(c.cmd, "%s has %s in %s, and so cannot write there", owners.Describe(row.Owner), over, c.tree.Dir)
+		}
+	}
+	if stopped > shown {
+		warnf(c.cmd, "%d more cannot write: see `capstan quota report --all`", stopped-shown)
+	}
 	return err
 }
 

@@ -29,6 +29,9 @@ func rateCmd() *cobra.Command {
 	return cmd
 }
 
+// crawlingRate is so low that a limit below it has probably lost its unit.
+const crawlingRate = 16 << 10
+
 func rateSetCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "set key|volume|user NAME", Short: "Set or change a rate limit", Args: cobra.ExactArgs(2)}
 	cmd.Flags().String("bytes", "", "`size` read and written per second, 0 for no limit")
@@ -51,6 +54,9 @@ func rateSetCmd() *cobra.Command {
 		}
 		if bytes == nil && ops == nil {
 			return errors.New("give --bytes, --ops or both")
+		}
+		if bytes != nil && *bytes > 0 && *bytes < crawlingRate {
+			warnf(cmd, "%d bytes a second all but stops the programs of %s; for MiB, write %[1]dM", *bytes, name)
 		}
 		if s == wire.VolumeSubject(name) {
 			volumes := volume.NewManager(w.env)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 	"text/tabwriter"
@@ -17,7 +16,6 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/printable"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 func snapCmd() *cobra.Command {
@@ -187,64 +185,5 @@ This needs a configuration whose key reaches both paths and may take snapshots.`
 			return err
 		})
 		return totals, partly(err, errors.Is(err, snapsync.ErrLeftOut))
-	})
-}
-
-func snapScheduleCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "schedule DIR", Short: "Show, set or remove a directory's snapshot schedule", Args: cobra.ExactArgs(1),
-		Long: `The cluster takes the snapshots, and deletes those of them that no --keep flag retains. Periods are
-counted in UTC. New flags replace the whole schedule. Snapshots that were taken by mkdir always stay.`}
-	every := cmd.Flags().Duration("every", 0, "take a snapshot at this interval, such as 24h; a plain number is seconds")
-	off := cmd.Flags().Bool("remove", false, "end the schedule, and keep its snapshots")
-	var want wire.SnapSchedule
-	cmd.Flags().BoolVar(&want.Protected, "protected", false, "let only root change it, and delete its snapshots")
-	cmd.Flags().BoolVar(&want.Expendable, "expendable", false, "delete its snapshots, oldest first, while space is short")
-	rules := func(s *wire.SnapSchedule) []*uint16 {
-		return []*uint16{&s.Last, &s.Hourly, &s.Daily, &s.Weekly, &s.Monthly, &s.Yearly}
-	}
-	names := []string{"last", "hourly", "daily", "weekly", "monthly", "yearly"}
-	counts := make([]uint64, len(names))
-	cmd.Flags().Uint64Var(&counts[0], "keep-last", 0, "retain this many of the newest snapshots")
-	for i, unit := range []string{"hours", "days", "weeks", "months", "years"} {
-		cmd.Flags().Uint64Var(&counts[i+1], "keep-"+names[i+1], 0, "retain the last snapshot of this many "+unit)
-	}
-	lines := func(b *strings.Builder, s wire.SnapSchedule) {
-		if s.EverySeconds == 0 {
-			b.WriteString("no schedule\n")
-			return
-		}
-		printable.Writef(b, "every\t%s\n", intervalText(s.EverySeconds))
-		for i, n := range rules(&s) {
-			if *n > 0 {
-				printable.Writef(b, "keep %s\t%d\n", names[i], *n)
-			}
-		}
-		if s.Protected {
-			b.WriteString("protected\tyes\n")
-		}
-		if s.Expendable {
-			b.WriteString("expendable\tyes\n")
-		}
-		if s.Paused {
-			b.WriteString("paused\tuntil `capstan mirror promote`\n")
-		}
-	}
-	return snapVerb(cmd, lines, func(_ context.Context, args []string) (wire.SnapSchedule, error) {
-		for i, n := range rules(&want) {
-			*n = uint16(min(counts[i], wire.MaxSnapshots))
-		}
-		want.EverySeconds = uint32(*every / time.Second)
-		switch given := cmd.Flags().Changed("every") || want.Retained() > 0 || want.Protected || want.Expendable; {
-		case *off && given:
-			return want, errors.New("--remove takes neither --every nor a --keep flag, nor any other")
-		case *off:
-		case !given:
-			return snapsync.Schedule(args[0])
-		case *every <= 0 || *every != time.Duration(want.EverySeconds)*time.Second:
-			return want, errors.New("--every: give an interval of whole seconds, such as 1h")
-		case want.Retained() == 0 || want.Retained() >= wire.MaxSnapshots:
-			return want, fmt.Errorf("the --keep flags must retain 1 to %d snapshots in all, as in --keep-last 24", wire.MaxSnapshots-1)
-		}
-		return want, snapsync.SetSchedule(args[0], want)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"syscall"
@@ -31,6 +32,8 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
 type Record struct {
 	Name         string    `json:"-"`
 	Path         string    `json:"path"`
+	Host         string    `json:"host,omitempty"`
+	Notice       wire.Ino  `json:"notice,omitempty"` // the directory that has it
 	EverySeconds int64     `json:"every_seconds"`
 	Began        time.Time `json:"began"`
 	Ended        time.Time `json:"ended,omitzero"`
@@ -68,7 +71,12 @@ func CheckName(name string) error {
 
 // Begin records the start of a run.
 func Begin(ctx context.Context, s *vfs.Session, name, path string, every time.Duration) error {
-	return update(ctx, s, name, func(r *Record, now time.Time) {
+	host, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	return update(ctx, s, name, func(_ *vfs.Call, r *Record, now time.Time) error {
+		r.Host = host
 		r.Path = fmt.Sprintf("%.*s", maxText, path)
 		r.EverySeconds = int64(every / time.Second)
 		r.Began = now
@@ -76,25 +84,28 @@ func Begin(ctx context.Context, s *vfs.Session, name, path string, every time.Du
 		if r.Unfinished.IsZero() {
 			r.Unfinished = now
 		}
+		return nil
 	})
 }
 
-// End records its outcome.
+// End records its outcome, and removes the lists that have been kept long enough.
 func End(ctx context.Context, s *vfs.Session, name string, failure error) error {
-	return update(ctx, s, name, func(r *Record, now time.Time) {
+	return update(ctx, s, name, func(c *vfs.Call, r *Record, now time.Time) error {
 		r.Ended = now
 		r.Unfinished = time.Time{}
 		r.Error = ""
 		if failure != nil {
 			r.Error = fmt.Sprintf("%.*s", maxText, failure.Error())
 		}
+		dir, err := open(c, false)
+		if err != nil {
+			return err
+		}
+		return expireLists(c, dir, now)
 	})
 }
 
-func update(ctx context.Context, s *vfs.Session, name string, change func(*Record, time.Time)) error {
-	if s.RootPath != "/" {
-		return fmt.Errorf("the key reaches only %s, and records are kept in /%s", s.RootPath, dirName)
-	}
+func update(ctx context.Context, s *vfs.Session, name string, change func(*vfs.Call, *Record, time.Time) error) error {
 	now, err := s.ClusterTime(ctx)
 	if err != nil {
 		return err
@@ -108,7 +119,9 @@ func update(ctx context.Context, s *vfs.Session, name string, change func(*Recor
 		if err != nil && !errors.Is(err, syscall.ENODATA) {
 			return err
 		}
-		change(&r, now.UTC())
+		if err := change(c, &r, now.UTC()); err != nil {
+			return err
+		}
 		value, err := json.Marshal(r)
 		if err != nil {
 			return err
@@ -118,6 +131,9 @@ func update(ctx context.Context, s *vfs.Session, name string, change func(*Recor
 }
 
 func open(c *vfs.Call, create bool) (wire.Ino, error) {
+	if create && c.RootPath != "/" {
+		return 0, fmt.Errorf("the key reaches only %s, and records are kept in /%s", c.RootPath, dirName)
+	}
 	dir, err := c.RecordsDir(dirName, create)
 	if err != nil {
 		return 0, err
@@ -165,11 +181,18 @@ func List(s *vfs.Session) (records []Record, _ error) {
 	return records, err
 }
 
-// Forget removes a record.
+// Forget removes a record, and the notice of its purge.
 func Forget(s *vfs.Session, name string) error {
 	err := s.Do("purge record", func(c *vfs.Call) error {
 		dir, err := open(c, false)
 		if err != nil {
+			return err
+		}
+		r, err := read(c, dir, name)
+		if err != nil {
+			return err
+		}
+		if err := withdraw(c, r); err != nil {
 			return err
 		}
 		return c.Client.Removexattr(c.K, dir, prefix+name)

@@ -24,3 +24,17 @@ func TestProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyOldListsExpire(t *testing.T) {
+	now := time.Date(2027, 4, 2, 0, 0, 0, 0, time.UTC)
+	for name, want := range map[string]bool{
+		"scratch.2027-01-01T030000.000Z.gz": true,
+		"scratch.2027-01-02T030000.000Z.gz": false,
+		"scratch.2027-01-01T030000.000Z":    false,
+		"notes.gz":                          false,
+	} {
+		if got := isExpired(name, now); got != want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

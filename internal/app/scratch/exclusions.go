@@ -25,6 +25,10 @@ type Exemptions struct {
 	whole  string // a pattern that covers the whole tree
 
 	emptyFiles []string // as a failed export leaves them
+
+	// These are for the notice of a purge.
+	top      string
+	patterns []string
 }
 
 // Exclusions reads patterns from the command line, and from files with one on each line.
@@ -37,6 +41,7 @@ func Exclusions(tree string, patterns, files []string) (e Exemptions, _ error) {
 	if resolved, err := filepath.EvalSymlinks(absolute); err == nil { // with --direct it need not exist here
 		paths.resolved = resolved
 	}
+	e.top = absolute
 	for _, pattern := range patterns {
 		if err := e.add(paths, &exclude.Rule{Text: pattern}, []string{pattern}); err != nil {
 			return e, err
@@ -100,6 +105,7 @@ func (e *Exemptions) add(paths treePaths, rule *exclude.Rule, patterns []string)
 		if err != nil {
 			return err
 		}
+		e.patterns = append(e.patterns, pattern)
 		if coversTree {
 			e.whole = rule.Text
 		}

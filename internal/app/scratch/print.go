@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/purgelog"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
@@ -33,6 +34,7 @@ type Summary struct {
 
 	Owners   []*OwnerTotals `json:"owners,omitempty"`
 	Warnings []string       `json:"warnings,omitempty"`
+	List     string         `json:"list,omitempty"` // of a recorded purge, in the file system
 }
 
 func (s Summary) String() string {
@@ -61,8 +63,13 @@ type Printer struct {
 	On       time.Time   // list what a purge at this time would delete; zero: now
 	Lists    *OwnerLists // may be nil
 
-	mu  sync.Mutex
-	out *bufio.Writer
+	Record      string    // the name under which a purge leaves its list and its notice; may be empty
+	Spill       io.Writer // gets the lines of that list that cannot be stored
+	MayBeMonths bool      // the age was given as a few minutes
+
+	mu      sync.Mutex
+	out     *bufio.Writer
+	deleted *purgelog.Deleted // nil without Record
 }
 
 // Run connects and purges what has been unused for age, by the cluster's time. It prints the summary
@@ -83,8 +90,23 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 	summary := func() Summary {
 		return Summary{Totals: p.Totals(), CutOff: p.Since.UTC(), Applied: p.Apply, Seconds: time.Since(start).Seconds()}
 	}
-	err = pr.watch(ctx, session, func() error { return p.Run(ctx, session, tree) }, func() string { return summary().String() })
+	if p.Apply && pr.Record != "" {
+		pr.deleted = purgelog.NewDeleted(session, pr.Record, now, pr.Spill)
+	}
+	run := func() error {
+		if p.Apply && pr.MayBeMonths {
+			if err := p.checkMinutes(ctx, session, tree, age); err != nil {
+				return err
+			}
+		}
+		err := p.Run(ctx, session, tree)
+		return errors.Join(err, pr.leaveEvidence(ctx, session, p, age))
+	}
+	err = pr.watch(ctx, session, run, func() string { return summary().String() })
 	s := summary()
+	if pr.deleted != nil {
+		s.List = pr.deleted.Path()
+	}
 	s.Warnings = p.warnings
 	pr.sayWarnings(s.Warnings)
 	return pr.end(s, err)
@@ -116,6 +138,7 @@ func (pr *Printer) watch(ctx context.Context, session *vfs.Session, run func() e
 	for tick := time.Tick(progressInterval); ; {
 		select {
 		case <-tick:
+			pr.saveDeleted()
 			pr.progress("so far: " + summary())
 		case err := <-done:
 			return err
@@ -138,6 +161,11 @@ func (pr *Printer) failure(err error) { pr.progress(printable.Escape(err.Error()
 func (pr *Printer) file(f File) (err error) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
+	if pr.deleted != nil && f.Outcome == Deleted {
+		if err := pr.deleted.Add(textLine(f)); err != nil {
+			return err
+		}
+	}
 	if pr.Quiet && pr.Lists == nil {
 		return nil
 	}
@@ -154,13 +182,17 @@ func (pr *Printer) file(f File) (err error) {
 }
 
 func (pr *Printer) line(f File) ([]byte, error) {
-	f.Path = printable.Escape(f.Path)
-	if pr.JSON {
-		text, err := json.Marshal(f)
-		return append(text, '\n'), err
+	if !pr.JSON {
+		return textLine(f), nil
 	}
+	f.Path = printable.Escape(f.Path)
+	text, err := json.Marshal(f)
+	return append(text, '\n'), err
+}
+
+func textLine(f File) []byte {
 	return fmt.Appendf(nil, "%-9s  %s  %6d  %10s  %s\n",
-		f.Outcome, f.LastUse.Local().Format(time.DateOnly), f.UID, report.Size(f.Size), f.Path), nil
+		f.Outcome, f.LastUse.Local().Format(time.DateOnly), f.UID, report.Size(f.Size), printable.Escape(f.Path))
 }
 
 func (pr *Printer) progress(line string) {
@@ -184,6 +216,9 @@ func (pr *Printer) end(s Summary, stopped error) (err error) {
 		var b strings.Builder
 		for _, o := range s.Owners {
 			printable.Writef(&b, "%s: %d files (%s), listed in %s\n", o.User, o.Files, report.Size(o.Bytes), o.List)
+		}
+		if s.List != "" {
+			printable.Writef(&b, "the deleted files are listed in %s\n", s.List)
 		}
 		_, err = fmt.Fprintln(pr.out, b.String()+s.String())
 	}

@@ -74,6 +74,7 @@ type sweep struct {
 	queue    chan *candidate
 	inFlight chan struct{}
 	top      string              // the path
+	topIno   wire.Ino            // 0 until the run is known to be possible
 	volumes  map[wire.Ino]string // the read-only ones, by their directories
 	records  records
 	waiting  errgroup.Group
@@ -102,6 +103,10 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 		if err != nil {
 			return fmt.Errorf("%s: %w", tree.Path, err)
 		}
+		if err := s.checkMountpoints(c, tree, ino); err != nil {
+			return err
+		}
+		s.topIno = ino
 		if s.exclude.whole != "" {
 			s.excluded.Add(1)
 			s.warn(fmt.Sprintf("kept all of %q: the pattern %q covers it", s.top, s.exclude.whole))

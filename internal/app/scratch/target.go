@@ -62,6 +62,9 @@ func findDataPool(maps func() (*clustermap.OSDMap, *clustermap.FSMap), name stri
 		}
 		names = append(names, osds.Pools[id].Name)
 	}
+	if osds.Pools[fs.MetaPool].Name == name {
+		return 0, fmt.Errorf("the pool %q holds no file data: the data pools are %s", name, strings.Join(names, ", "))
+	}
 	for _, pool := range osds.Pools {
 		if pool.Name == name {
 			return 0, notDataPool(name)

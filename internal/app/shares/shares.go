@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -106,12 +107,16 @@ func (s *Survey) fill(ctx context.Context, session *vfs.Session, now time.Time, 
 		return err
 	}
 	for _, r := range purges {
-		kind := Purge
+		kind, verb := Purge, "purge"
 		name, isMigration := strings.CutPrefix(r.Name, purgelog.MigrationPrefix)
 		if isMigration {
-			kind = Migration
+			kind, verb = Migration, "migrate"
 		}
-		s.Shares = append(s.Shares, Share{kind, name, r.Path, r.Problem(now)})
+		problem := r.Problem(now)
+		if problem != "" && r.Host != "" {
+			problem += fmt.Sprintf(" (see `journalctl -u %s` on %s)", printable.Word("capstan-"+verb+"@"+name), r.Host)
+		}
+		s.Shares = append(s.Shares, Share{kind, name, r.Path, problem})
 	}
 	err = s.addS3(session, now, limit)
 	if errors.Is(err, registry.ErrUntrusted) {

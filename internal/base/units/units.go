@@ -96,11 +96,26 @@ func DurationWithUnit(s string) (time.Duration, error) {
 		return strconv.FormatFloat(24*days, 'f', -1, 64) + "h"
 	})
 	d, err := time.ParseDuration(inHours)
-	if err != nil {
-		return 0, fmt.Errorf("%q is no duration: write 500ms, 2m or 7d", s)
+	if err == nil {
+		return d, nil
 	}
-	return d, nil
+	if m := months.FindStringSubmatch(s); m != nil {
+		n, err := strconv.Atoi(m[1])
+		if err != nil {
+			return 0, err
+		}
+		return 0, fmt.Errorf("%q is no duration, and m means minutes: for %d months write %dd", s, n, 30*n)
+	}
+	return 0, fmt.Errorf("%q is no duration: write 90s, 12h or 7d", s)
 }
+
+var (
+	months     = regexp.MustCompile(`^\s*(\d{1,3})\s*(?:M|(?i:mo|mon|months?))\s*$`)
+	fewMinutes = regexp.MustCompile(`^\s*0*(?:[1-9]|1\d|2[0-4])\s*m\s*$`)
+)
+
+// MayBeMonths reports whether a duration is a number of minutes that its writer may have meant as months.
+func MayBeMonths(s string) bool { return fewMinutes.MatchString(s) }
 
 // Interval writes a time as people type it: 7d, 1h30m, 500ms. Duration reads that.
 func Interval(d time.Duration) string {

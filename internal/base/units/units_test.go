@@ -43,3 +43,16 @@ func TestTrimZeros(t *testing.T) {
 		}
 	}
 }
+
+func TestMonthsAreNotAnsweredWithMinutes(t *testing.T) {
+	for _, text := range []string{"3M", "3mo", "3 Months"} {
+		if _, err := DurationWithUnit(text); err == nil || !strings.Contains(err.Error(), "for 3 months write 90d") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+	for text, want := range map[string]bool{"3m": true, "24 m": true, "30m": false, "3ms": false, "1h3m": false} {
+		if MayBeMonths(text) != want {
+			t.Errorf("%q may be months: %v", text, !want)
+		}
+	}
+}

@@ -18,6 +18,8 @@ const (
 	Accept = "ceph.mount.accept"
 	// AcceptAll is Accept for all programs of the reading user, or for an administrator those of all users.
 	AcceptAll = "ceph.mount.accept_all"
+	// Pools, of any inode, is a JSON list of the names of the cluster's pools.
+	Pools = "ceph.mount.pools"
 	// Limits, of any live inode, is a JSON list of Limit.
 	Limits = "ceph.quota.effective"
 	// HasUser, of a directory and followed by a uid, reads as 0 if that user has nothing there, and else as 1.

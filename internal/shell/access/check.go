@@ -71,7 +71,8 @@ func (p *peer) check(m wire.Message) *denial {
 }
 
 func (p *peer) needs(role wire.Role, m wire.Message) *denial {
-	return p.deny(syscall.EACCES, "may not send %q: that takes a key with the role %v", describe(m), role)
+	what, _, _ := strings.Cut(describe(m), " {") // the JSON of its arguments would only confuse
+	return p.deny(syscall.EACCES, "may not send %q: that takes a key with the role %v", what, role)
 }
 
 // checkContents looks into the message of a client key.

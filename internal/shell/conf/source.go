@@ -68,6 +68,28 @@ func IsVariable(name string) bool {
 	return name == "CAPSTAN_CONF" || slices.ContainsFunc(Knobs, func(k Knob) bool { return k.Shared() && k.Variable() == name })
 }
 
+// MisspeltVariables describes the entries of an environment that have no effect, but nearly the name of a variable.
+// Other names with the prefix belong to tests, scripts or Kubernetes.
+func MisspeltVariables(environment []string) (problems []string) {
+	const maxTypos = 2
+	names := []string{"CAPSTAN_CONF"}
+	for i := range Knobs {
+		if Knobs[i].Shared() {
+			names = append(names, Knobs[i].Variable())
+		}
+	}
+	for _, entry := range environment {
+		name, _, _ := strings.Cut(entry, "=")
+		if !strings.HasPrefix(name, "CAPSTAN_") || slices.Contains(names, name) {
+			continue
+		}
+		if i := slices.IndexFunc(names, func(known string) bool { return distance(name, known) <= maxTypos }); i >= 0 {
+			problems = append(problems, fmt.Sprintf("$%s has no effect; did you mean $%s?", name, names[i]))
+		}
+	}
+	return problems
+}
+
 // ApplyEnvironment sets the shared settings that have a variable, such as CAPSTAN_LOG_LEVEL.
 func (c *Config) ApplyEnvironment(getenv func(string) string) error {
 	for i := range Knobs {

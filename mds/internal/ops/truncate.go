@@ -68,7 +68,7 @@ func (s *Server) RedoTruncations(done func()) {
 func (s *Server) Holder(o locker.Owner) []waits.Blocker {
 	for _, q := range s.Requests.Detached() {
 		if q.Op == wire.OpSetattr && q.Locks.Owner == o {
-			return waits.OSDs(q.Ino, "objects of ino %v are being cut after a truncate by %s",
+			return waits.OSDs(q.Ino, "the truncation of ino %v by %s",
 				q.Ino, q.Session.Mount())
 		}
 	}

@@ -93,13 +93,13 @@ const maxSlowNoted = 256
 
 // FindSlow notes what blocks the requests that have waited for limitNs, since that is gone when they
 // end. It returns those that have ended. An application may hold a file lock as long as it likes.
-func (p *Pipeline) FindSlow(limitNs int64, blockers func(*Request) string) (ended []SlowOp) {
+func (p *Pipeline) FindSlow(limitNs int64, name, blockers func(*Request) string) (ended []SlowOp) {
 	left := maxSlowNoted
 	for _, s := range p.Sessions.All() {
 		for _, q := range p.Parked(s) {
 			if left > 0 && q.slow == nil && p.Env.Now-q.began >= limitNs && q.Reason != WaitFileLock {
 				left--
-				q.slow = &SlowOp{What: q.String(), For: s.Name() + " " + s.Mount(),
+				q.slow = &SlowOp{What: name(q), For: s.Name() + " " + s.Mount(),
 					Stage: q.Stage(), Owner: blockers(q)}
 			}
 		}

@@ -1,111 +1,177 @@
-// Package jobfile checks the file with the settings of a nightly job. systemd reads that file as an
-// EnvironmentFile. It skips a line that it cannot parse, and keeps only the last of repeated ones. A job that
-// has lost its exclusions in that way would delete exempt files.
+// Package jobfile turns the file with the settings of a unit, such as /etc/default/capstan-purge.scratch, into a
+// command line. systemd reads the same file, but skips a line that it cannot parse, and keeps only the last of
+// repeated ones. A job that has lost its exclusions in that way would delete exempt files.
 package jobfile
 
 import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 const (
 	maxMiB = 1
-	// maxValueLines bounds the time of a check, which reads a value again for each of its lines.
-	maxValueLines = 1000
+	// Options is the setting that holds further flags.
+	Options = "CAPSTAN_OPTS"
 )
 
 var (
-	assignment = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_]*)\s*=\s*(.*)$`)
 	// ofAnyProgram matches the variables of the Go runtime and the C library.
 	ofAnyProgram = regexp.MustCompile(`^(GO(GC|MAXPROCS|MEMLIMIT|DEBUG|TRACEBACK)|TZ|LANG|LC_[A-Z]+|TMPDIR|HOME|PATH)$`)
+	reference    = regexp.MustCompile(`\$\{?([A-Z_]+)`)
 )
 
-// Rules say what a file may set.
-type Rules struct {
-	Settings []string // of the job
-	// IsOfCapstan reports whether every command reads a variable.
-	IsOfCapstan func(name string) bool
+// Flag is a setting that stands for a flag.
+type Flag struct {
+	Setting, Name string
+	Default       string
+	Optional      bool
 }
 
-// Check returns an error for the first line that would have no effect. A missing file has none.
-func (r Rules) Check(path string) error {
+// Spec says what the files of a verb may set, besides Options and the variables that every command reads.
+type Spec struct {
+	Verb  string
+	Args  []string // the settings that are its arguments
+	Flags []Flag
+}
+
+// Job is the content of a file.
+type Job struct {
+	Path      string
+	Args      []string
+	Flags     []string          // such as --unused=30d
+	Options   []string          // the words of the setting Options
+	Variables map[string]string // such as CAPSTAN_CONF
+}
+
+func (s Spec) settings() []string {
+	names := slices.Clone(s.Args)
+	for _, f := range s.Flags {
+		names = append(names, f.Setting)
+	}
+	return append(names, Options)
+}
+
+// Locate returns the name and the file of a job, which is given by either.
+func (s Spec) Locate(job string) (name, path string) {
+	prefix := "capstan-" + s.Verb + "."
+	if strings.Contains(job, "/") {
+		return strings.TrimPrefix(filepath.Base(job), prefix), job
+	}
+	return job, "/etc/default/" + prefix + job
+}
+
+// Read reads a file. The environment, such as that of a systemd drop-in, supplies what the file does not set.
+// After an error, the job still has whatever could be read.
+func (s Spec) Read(path string, getenv func(string) string) (Job, error) {
 	text, err := smallfile.Read(path, maxMiB)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	missing := errors.Is(err, fs.ErrNotExist)
+	if err != nil && !missing {
+		return Job{Path: path}, err
 	}
+	job, problems := s.interpret(string(text), getenv)
+	job.Path = path
+	switch {
+	case len(problems) == 0:
+		return job, nil
+	case missing:
+		return job, fmt.Errorf("there is no %s", path)
+	}
+	return job, fmt.Errorf("%s: %w", path, problems[0])
+}
+
+func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) {
+	settings, problems := parse(text)
+	values, conflicts := s.merge(settings, getenv)
+	problems = append(problems, conflicts...)
+	job := Job{Variables: maps.Clone(values)}
+	maps.DeleteFunc(job.Variables, func(name, _ string) bool { return !conf.IsVariable(name) })
+	need := func(name string) {
+		if values[name] == "" {
+			problems = append(problems, fmt.Errorf("%s is not set", name))
+		}
+	}
+	for _, name := range s.Args {
+		need(name)
+		job.Args = append(job.Args, values[name])
+	}
+	for _, f := range s.Flags {
+		switch value := values[f.Setting]; {
+		case value != "":
+			job.Flags = append(job.Flags, "--"+f.Name+"="+value)
+		case f.Default != "":
+			job.Flags = append(job.Flags, "--"+f.Name+"="+f.Default)
+		case !f.Optional:
+			need(f.Setting)
+		}
+	}
+	var err error
+	if job.Options, err = splitWords(values[Options]); err != nil {
+		problems = append(problems, fmt.Errorf("%s: %w", Options, err))
+	}
+	return job, problems
+}
+
+// merge returns the value of each name, and the lines that would have no effect or another than meant.
+func (s Spec) merge(settings []setting, getenv func(string) string) (values map[string]string, problems []error) {
+	last := map[string]setting{}
+	for _, set := range settings {
+		if err := s.checkLine(set, last); err != nil {
+			problems = append(problems, fmt.Errorf("line %d: %w", set.line, err))
+		}
+		last[set.name] = set
+	}
+	values = map[string]string{}
+	for _, name := range s.settings() {
+		values[name] = getenv(name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(last)) {
+		set := last[name]
+		if inherited := getenv(name); inherited != "" && inherited != set.value && !ofAnyProgram.MatchString(name) {
+			problems = append(problems, fmt.Errorf("line %d: %s is %.80q in the environment, as from a drop-in of the unit: "+
+				"set it in one place", set.line, name, inherited))
+		}
+		values[name] = set.value
+	}
+	return values, problems
+}
+
+func (s Spec) checkLine(set setting, earlier map[string]setting) error {
+	known := s.settings()
+	if !slices.Contains(known, set.name) && !ofAnyProgram.MatchString(set.name) && !conf.IsVariable(set.name) {
+		return fmt.Errorf("%s is no setting of this file, which has %s", set.name, strings.Join(known, ", "))
+	}
+	if first, repeated := earlier[set.name]; repeated && first.value != set.value {
+		return fmt.Errorf("%s would replace the value from line %d: set it once", set.name, first.line)
+	}
+	for _, used := range reference.FindAllStringSubmatch(set.value, -1) {
+		if slices.Contains(known, used[1]) {
+			return fmt.Errorf("$%s is not expanded in this file: write its value", used[1])
+		}
+	}
+	return nil
+}
+
+// Ignored lists the lines that have no effect in a file with only Options, which systemd alone reads.
+func Ignored(path string) ([]error, error) {
+	text, err := smallfile.Read(path, maxMiB)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := r.check(string(text)); err != nil {
-		return fmt.Errorf("%s, %w", path, err)
-	}
-	return nil
-}
-
-func (r Rules) check(text string) error {
-	type setting struct {
-		line  int
-		value string
-	}
-	earlier := map[string]setting{}
-	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
-	for i := 0; i < len(lines); i++ {
-		number, line := i+1, strings.TrimSpace(lines[i])
-		if line == "" || line[0] == '#' || line[0] == ';' {
-			if strings.HasSuffix(lines[i], `\`) {
-				return fmt.Errorf("line %d: systemd may take the next line for a part of this comment: remove the backslash", number)
-			}
-			continue
-		}
-		parts := assignment.FindStringSubmatch(line)
-		if parts == nil {
-			return fmt.Errorf("line %d: systemd would skip %.80q: write NAME=VALUE, without `export`", number, line)
-		}
-		name, value := parts[1], parts[2]
-		for ; continues(value) && i+1 < len(lines); i++ {
-			if i+1-number == maxValueLines-1 {
-				return fmt.Errorf("line %d: %s goes on for more than %d lines: is a quote never closed?", number, name, maxValueLines)
-			}
-			value += "\n" + lines[i+1]
-		}
-		switch first, repeated := earlier[name]; {
-		case hasOpenQuote(value):
-			return fmt.Errorf("line %d: the quote in %s is never closed", number, name)
-		case !slices.Contains(r.Settings, name) && !ofAnyProgram.MatchString(name) && !r.IsOfCapstan(name):
-			return fmt.Errorf("line %d: %s is no setting of this job, which has %s", number, name, strings.Join(r.Settings, ", "))
-		case repeated && first.value != value:
-			return fmt.Errorf("line %d: %s would replace the value from line %d: set it once", number, name, first.line)
-		}
-		earlier[name] = setting{number, value}
-	}
-	return nil
-}
-
-func continues(value string) bool {
-	backslashes := len(value) - len(strings.TrimRight(value, `\`))
-	return backslashes%2 == 1 || hasOpenQuote(value)
-}
-
-// hasOpenQuote follows systemd, for which a quote counts only at the start of a value or after another.
-func hasOpenQuote(value string) bool {
-	var quote byte
-	for i := 0; i < len(value); i++ {
-		switch c := value[i]; {
-		case quote == 0 && (c == '"' || c == '\''):
-			quote = c
-		case quote == 0 && c != ' ' && c != '\t':
-			return false
-		case quote == '"' && c == '\\':
-			i++
-		case c == quote:
-			quote = 0
+	settings, problems := parse(string(text))
+	_, unused := Spec{}.merge(settings, func(string) string { return "" })
+	for _, set := range settings {
+		if set.exported {
+			problems = append(problems, fmt.Errorf("line %d: systemd skips this line: leave out `export`", set.line))
 		}
 	}
-	return quote != 0
+	return append(problems, unused...), nil
 }

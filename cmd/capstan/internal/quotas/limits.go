@@ -222,3 +222,23 @@ func OfDirectory(dir string) (limit wire.OwnerQuota, _ error) {
 	}
 	return limit, nil
 }
+
+// UsedBelow returns what counts against the limits of a directory.
+func UsedBelow(dir string) (used wire.QuotaAmount, _ error) {
+	for name, amount := range map[string]*uint64{"ceph.dir.rbytes": &used.Bytes, "ceph.dir.rentries": &used.Files} {
+		text, err := getxattr(dir+"/", name)
+		if err == nil {
+			*amount, err = strconv.ParseUint(string(text), 10, 64)
+		}
+		if err != nil {
+			return wire.QuotaAmount{}, err
+		}
+	}
+	return used, nil
+}
+
+// Usage returns the usage and the limits of each owner in a counted tree, as far as it has been counted.
+func Usage(dir string) ([]wire.OwnerQuota, error) {
+	all, err := extras.OwnerReport(byPath(dir))
+	return all.Rows, err
+}

@@ -66,7 +66,10 @@ func explain(path string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, unix.EOPNOTSUPP):
-		hint = " (it must lie in a Capstan mount, or add --direct; the mount and every MDS must be newer than version 0.2.0)"
+		hint = " (it is not on a Capstan mount: add --direct)"
+		if _, err := unix.Getxattr(path, "ceph.dir.rbytes", nil); !errors.Is(err, unix.EOPNOTSUPP) {
+			hint = " (the mount or an MDS is too old: limits of users need version 0.3.0, and soft limits of a directory 0.6.0)"
+		}
 	case errors.Is(err, unix.ENOENT) && !direct.Owns(path):
 		hint = " (give a path on a mount, or add --direct to count from the root of the file system)"
 	case errors.Is(err, unix.EPERM):

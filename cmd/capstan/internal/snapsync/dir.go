@@ -53,7 +53,7 @@ func openSnapDir(dir *node, path string) (*node, error) {
 	snapDir, err := dir.Open(wire.SnapDirName, unix.O_PATH)
 	switch {
 	case fs.Type != unix.FUSE_SUPER_MAGIC || errors.Is(err, unix.ENOENT):
-		err = fmt.Errorf("%q is not a live directory in a Capstan mount of version 0.3.0 or later", path)
+		err = noSnapDir(path, &fs)
 	case err != nil:
 		err = nofollow.Wrap(filepath.Join(path, wire.SnapDirName), err)
 	case !client.InSnapshot(wire.Ino(snapDir.Ino)):
@@ -63,6 +63,16 @@ func openSnapDir(dir *node, path string) (*node, error) {
 	}
 	snapDir.Close()
 	return nil, err
+}
+
+// ErrNotOnMount says that a path is on another kind of file system.
+var ErrNotOnMount = errors.New("is not on a Capstan mount")
+
+func noSnapDir(path string, fs *unix.Statfs_t) error {
+	if fs.Type != unix.FUSE_SUPER_MAGIC {
+		return fmt.Errorf("%q %w", path, ErrNotOnMount)
+	}
+	return fmt.Errorf("%q is not a live directory in a Capstan mount: it lies in a snapshot, or its mount is older than version 0.3.0", path)
 }
 
 func hasSnapDir(dir *node) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -32,7 +33,7 @@ var errOtherMount = errors.New("another file system is mounted here")
 // RemoveTree deletes a directory with all below it, and the snapshots and schedules of those directories.
 // It follows no symbolic link, enters no other mount, and goes on after a failure.
 func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
-	path, err := filepath.Abs(path)
+	path, err := physicalPath(path)
 	if err != nil {
 		return Removed{}, err
 	}
@@ -83,6 +84,17 @@ func checkNoRecords(dir *node) error {
 		break
 	}
 	return nil
+}
+
+// physicalPath returns the full path that the kernel would mean. filepath.Abs takes `..` for the parent of a
+// symbolic link, also of one in $PWD, and not for the parent of its target.
+func physicalPath(path string) (string, error) {
+	dir, err := nofollow.OpenDir(path)
+	if err != nil {
+		return "", nofollow.Wrap(path, err)
+	}
+	defer dir.Close()
+	return os.Readlink(dir.ProcPath())
 }
 
 type removal struct {

@@ -57,7 +57,7 @@ func SnapDir(dir string) (string, error) {
 	snapDir := filepath.Join(dir, wire.SnapDirName)
 	switch err := unix.Lstat(snapDir, &st); {
 	case fs.Type != unix.FUSE_SUPER_MAGIC || errors.Is(err, unix.ENOENT):
-		return "", fmt.Errorf("%q is not a live directory in a Capstan mount of version 0.3.0 or later", dir)
+		return "", noSnapDir(dir, &fs)
 	case err != nil:
 		return "", &os.PathError{Op: "stat", Path: snapDir, Err: err}
 	case !client.InSnapshot(wire.Ino(st.Ino)):

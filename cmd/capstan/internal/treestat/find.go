@@ -40,6 +40,7 @@ type Find struct {
 	Name         string // a pattern of the shell
 	Types        string // letters of kinds
 	Pool         string // the name of a regular file's data pool
+	Expiring     *Expiring
 	// Everywhere skips no directory. Statistics lack the files whose oldest names are outside the tree.
 	Everywhere bool
 
@@ -79,6 +80,12 @@ func (f *Find) Run(ctx context.Context, root string) error {
 	top, err := openTop(root)
 	if err != nil {
 		return err
+	}
+	if f.Expiring != nil {
+		if err := f.Expiring.readAbove(top); err != nil {
+			top.Close()
+			return err
+		}
 	}
 	f.offer(root, filepath.Base(root), &top.Stat_t)
 	w := &walk{visit: f.visit, onError: f.OnError}
@@ -123,6 +130,11 @@ func (f *Find) visit(d *directory, e treewalk.Entry) (enter bool, _ error) {
 	if isDir && f.prunes() && f.rulesOut(d, e.Name) {
 		f.skipped.Add(1)
 		return false, nil
+	}
+	if isDir && f.Expiring != nil {
+		if err := f.Expiring.readEntry(d, e.Name); err != nil {
+			return false, err
+		}
 	}
 	// A file of another name may have further names in the directories that were ruled out.
 	if f.hasType(e.Kind) && (f.hasName(e.Name) || f.prunes()) {
@@ -187,7 +199,7 @@ func (f *Find) offer(path, name string, st *unix.Stat_t) {
 			return
 		}
 	}
-	if !f.hasName(name) {
+	if !f.hasName(name) || f.Expiring != nil && !f.Expiring.selects(path, st) {
 		return
 	}
 	if err := f.OnFound(Found{path, kinds[kind], uint64(st.Size), st.Uid, st.Gid, printableTime(st.Mtim), printableTime(st.Ctim)}); err != nil {

@@ -56,7 +56,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts []localmount.Inf
 			return false
 		}
 		if n, o := recentSlowOps(r.Ops, st.Started, cmp.Or(st.Now, time.Now())); n > 0 {
-			add(warn("SLOW_OPS", name, fmt.Sprintf("`capstan daemon %s slow` names the stages", printable.Word(name)), "slow operations in the last minute: %d; the newest took %.1f s: %s, %s: %s", n, o.Ms/1000, o.What, o.Stage, o.Owner))
+			add(warn("SLOW_OPS", name, fmt.Sprintf("`capstan daemon %s slow` names the stages", printable.Word(name)), "slow operations in the last minute: %d; the newest took %.1f s: %s waited for %s", n, o.Ms/1000, o.What, cmp.Or(o.Owner, o.Stage)))
 		}
 		return true
 	}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,6 +36,17 @@ func fetchNotes(ctx context.Context, m *monc.Client) (notes map[wire.OSDID]mon.O
 // diskHasFailed reports whether an OSD has ended, or cannot start, with EIO.
 func diskHasFailed(note mon.OSDNote) bool {
 	return strings.Contains(note.Ended+note.StartError, syscall.EIO.Error())
+}
+
+// nextStep is the one thing to do first about an OSD that is down.
+func nextStep(note mon.OSDNote, howToStart string) string {
+	switch {
+	case diskHasFailed(note):
+		return "replace the disk, which returns errors; `capstan server` tries to start the OSD by itself"
+	case note.StartError != "":
+		return "its server keeps trying to start it: check or replace " + cmp.Or(note.Device, "its disk")
+	}
+	return fmt.Sprintf("start it (%s)", howToStart)
 }
 
 // describeDown says where an OSD is and why it is down, as far as that is known.

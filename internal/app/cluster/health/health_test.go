@@ -113,11 +113,11 @@ func TestEachProblemHasACode(t *testing.T) {
 			t.Errorf("%d missing: %s", missing, s.Text())
 		}
 	}
-	// An OSD that was drained is not put out but removed; one that only left the in-sync sets may come back.
+	// An OSD that was drained can be removed; one that only left the in-sync sets may come back.
 	for _, c := range []struct {
 		o  clustermap.OSD
 		do string
-	}{{clustermap.OSD{ID: 1, In: true}, "osd out 1"}, {clustermap.OSD{ID: 2, In: true}, "osd rm 2"}, {clustermap.OSD{ID: 3, In: true, Reweight: 1 << 16}, "osd out 3"}, {clustermap.OSD{ID: 4, Reweight: 1 << 16}, "osd rm 4"}} {
+	}{{clustermap.OSD{ID: 1, In: true}, "start it"}, {clustermap.OSD{ID: 2, In: true}, "osd rm 2"}, {clustermap.OSD{ID: 3, In: true, Reweight: 1 << 16}, "start it"}, {clustermap.OSD{ID: 4, Reweight: 1 << 16}, "osd rm 4"}} {
 		om, fm = whole()
 		om.OSDs[c.o.ID] = c.o
 		if w := StatusOf(om, fm).Warnings; len(w) == 0 || !strings.Contains(w[0].Do, c.do) {

@@ -37,7 +37,7 @@ func TestReasonsAreEscaped(t *testing.T) {
 	const hostile, escaped = "x\nok\x1b[2J", `x\nok\x1b[2J`
 	s := brokenStatus(advice.Launcher{}, mon.OSDNote{Host: hostile, Device: hostile, Ended: hostile, StartError: hostile})
 	for _, text := range []string{s.Text(), healthOf(s.Warnings).Text()} {
-		if strings.Contains(text, "\x1b") || strings.Count(text, escaped) != 4 {
+		if strings.Contains(text, "\x1b") || strings.Count(text, escaped) != 5 {
 			t.Errorf("%q", text)
 		}
 	}

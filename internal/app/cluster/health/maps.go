@@ -57,16 +57,12 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		if o.Up {
 			continue
 		}
-		gone := fmt.Sprintf("`capstan osd out %d` when it will not come back", id)
-		if (!o.In || o.Reweight == 0) && !needed(om, id) && !refusesMap(o, notes[id]) {
-			gone = fmt.Sprintf("no PG needs it: `capstan osd rm %d` when it will not come back", id)
-		}
 		name := fmt.Sprintf("osd.%d", id)
-		first := fmt.Sprintf("start it (%s)", launcher.Start(name))
-		if diskHasFailed(notes[id]) {
-			first = "replace the disk, which returns errors; `capstan server` tries to start the OSD by itself"
+		do := nextStep(notes[id], launcher.Start(name))
+		if (!o.In || o.Reweight == 0) && !needed(om, id) && !refusesMap(o, notes[id]) {
+			do += fmt.Sprintf("; no PG needs it: `capstan osd rm %d` when it will not come back", id)
 		}
-		add("OSD_DOWN", name, fmt.Sprintf("%s; its log says more; %s", first, gone), "%s", describeDown(om, id, notes[id]))
+		add("OSD_DOWN", name, do, "%s", describeDown(om, id, notes[id]))
 	}
 	for _, pg := range om.PGIDs() {
 		if cfg := om.PGs[pg]; om.Lost(cfg) {

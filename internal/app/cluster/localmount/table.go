@@ -85,6 +85,17 @@ func unescape(s string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
 }
 
+// Mountpoints lists those of Capstan.
+func Mountpoints() (points []string, _ error) {
+	all, err := List()
+	for _, m := range all {
+		if m.isCapstan() {
+			points = append(points, m.Point)
+		}
+	}
+	return points, err
+}
+
 // At finds the top mount at exactly dir.
 func At(dir string) (*Info, error) {
 	abs, err := filepath.Abs(dir)

@@ -65,8 +65,10 @@ func (s *snapshot) daemon(name string) *Link {
 	case s.down[name] && s.keptDown[name] != "":
 		l.What = "is down, because " + s.keptDown[name]
 		l.Do = "repair that; the OSD returns by itself"
+	case s.down[name] && s.ends[name] != "":
+		l.What = "is down: " + s.ends[name]
 	case s.down[name]:
-		l.What, l.Do = "is down", "`capstan health` says why; "+l.Do
+		l.What = "is down"
 	case err != nil:
 		l.What, l.Do = "does not answer: "+shortError(name, err), "check its host, its network and its log; if it has ended, "+l.Do
 	default:

@@ -1,13 +1,17 @@
 package why
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 const suspectsTimeout = 3 * time.Second
@@ -23,6 +27,7 @@ func (s *snapshot) askQuarantines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.askEnds(ctx)
 	s.keptDown = map[string]string{}
 	for _, f := range findings {
 		if f.Obstacle != "" {
@@ -33,4 +38,16 @@ func (s *snapshot) askQuarantines(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// askEnds finds out why OSDs have ended. Without an answer, as from older monitors, they are merely down.
+func (s *snapshot) askEnds(ctx context.Context) {
+	var notes map[wire.OSDID]mon.OSDNote
+	if text, err := s.admin.MonCommand(ctx, "osd", "notes"); err != nil || json.Unmarshal(text, &notes) != nil {
+		return
+	}
+	s.ends = map[string]string{}
+	for id, note := range notes {
+		s.ends[osdName(id)] = cmp.Or(note.StartError, note.Ended)
+	}
 }

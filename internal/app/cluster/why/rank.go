@@ -28,7 +28,7 @@ func (s *snapshot) rankState(n int32) []*Link {
 	in := s.fm.Ranks[wire.Rank(n)]
 	switch {
 	case in.State == clustermap.RankDamaged:
-		return []*Link{{At: at, What: "is damaged: it has stopped at an object that it cannot read", Do: "`capstan health` says what helps"}}
+		return []*Link{{At: at, What: "is damaged: it has stopped at an object that it cannot read", Do: fmt.Sprintf("start an OSD that may have a good copy and run `capstan fs repaired %d`; otherwise run `capstan fsck --repair`", n)}}
 	case in.Daemon.Name == "":
 		return []*Link{{At: at, What: "has no daemon", Do: s.launcher.AddMDS(s.fm.MaxRanks) + "; `capstan events` says which held it"}}
 	}
@@ -101,7 +101,7 @@ func (s *snapshot) owners(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) (ou
 		case "monitors":
 			out = append(out, &Link{At: r.Daemon, What: "waits for " + on.Text, On: s.monitors()})
 		case "file-lock":
-			l := &Link{At: fmt.Sprintf("process %d on %s", on.PID, on.Host), What: "is waited for: " + on.Text}
+			l := &Link{At: fmt.Sprintf("process %d on %s", on.PID, on.Host), What: lockRole(on.Text)}
 			if s.isLocal(on.Host) {
 				l.What += " (" + comm(int(on.PID)) + ")"
 				l.On = s.stopped(int(on.PID))
@@ -116,6 +116,21 @@ func (s *snapshot) owners(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) (ou
 		}
 	}
 	return out
+}
+
+// lockRole turns the rank's "the file lock of pid N in job J on HOST, who holds it" into what that process does.
+func lockRole(text string) string {
+	job := ""
+	if _, rest, inJob := strings.Cut(text, " in job "); inJob {
+		job = " (job " + rest[:max(strings.LastIndex(rest, " on "), 0)] + ")"
+	}
+	switch {
+	case strings.HasSuffix(text, ", who holds it"):
+		return "holds the file lock" + job
+	case strings.HasSuffix(text, ", who is before it in the queue"):
+		return "is ahead in the queue for the file lock" + job
+	}
+	return "is waited for: " + text
 }
 
 func (s *snapshot) requestOwner(r *mdsserver.Waits, on *mds.On, seen []*mds.Wait) *Link {

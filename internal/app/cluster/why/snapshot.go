@@ -43,6 +43,7 @@ type snapshot struct {
 	hosts        map[string]string  // of the OSDs
 	down         map[string]bool    // OSDs that are marked down
 	keptDown     map[string]string  // why, for those in quarantine
+	ends         map[string]string  // why they have ended or cannot start, if that is known
 	reconnecting map[int32][]string // by rank, the mounts that it waits for
 	shown        map[*osd.OpState]bool
 }

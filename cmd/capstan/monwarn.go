@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+)
+
+// A caution says, before a command of the monitors runs, what it would take away. It returns "" for
+// arguments that the monitors will refuse.
+type caution func(ctx context.Context, env *connect.Env, args []string) (string, error)
+
+func askMonitors[T any](ctx context.Context, env *connect.Env, words ...string) (answer T, _ error) {
+	text, err := env.MonCommand(ctx, words...)
+	if err != nil {
+		return answer, err
+	}
+	return answer, json.Unmarshal(text, &answer)
+}
+
+// lessRedundancy takes the arguments of `pool set`.
+func lessRedundancy(ctx context.Context, env *connect.Env, args []string) (string, error) {
+	name, setting := args[0], args[1]
+	n, notNumber := strconv.Atoi(args[2])
+	if notNumber != nil || setting != "size" && setting != "min_size" {
+		return "", nil
+	}
+	pools, err := askMonitors[[]struct {
+		Name    string `json:"name"`
+		Size    int    `json:"size"`
+		MinSize int    `json:"min_size"`
+	}](ctx, env, "pool", "ls")
+	for _, p := range pools {
+		switch {
+		case p.Name != name:
+		case setting == "size" && n < p.Size:
+			return fmt.Sprintf("pool %q had %d replicas, and the OSDs now delete all but %d", name, p.Size, n), nil
+		case setting == "min_size" && n < p.MinSize:
+			return fmt.Sprintf("pool %q now acknowledges writes that are on %d disks, where it needed %d", name, n, p.MinSize), nil
+		}
+	}
+	return "", err
+}
+
+// oddWeight takes the arguments of `osd crush weight`, whose unit is easily taken for GiB.
+func oddWeight(ctx context.Context, env *connect.Env, args []string) (string, error) {
+	const suspectFactor = 10
+	weight, notNumber := strconv.ParseFloat(args[1], 64)
+	if notNumber != nil {
+		return "", nil
+	}
+	nodes, err := askMonitors[[]struct {
+		Name   string  `json:"name"`
+		Type   string  `json:"type"`
+		Weight float64 `json:"weight"`
+	}](ctx, env, "osd", "tree")
+	name := "osd." + strings.TrimPrefix(args[0], "osd.")
+	var largest, former float64
+	for _, n := range nodes {
+		if n.Type == "osd" {
+			largest = max(largest, n.Weight)
+		}
+		if n.Name == name {
+			former = n.Weight
+		}
+	}
+	if largest == 0 || weight <= suspectFactor*largest {
+		return "", err
+	}
+	return fmt.Sprintf("%s now has %.0f times the largest weight so far, and may fill up; a weight counts TiB, and its own was %.4g",
+		name, weight/largest, former), nil
+}

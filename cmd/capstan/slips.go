@@ -1,0 +1,95 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/capstan-fs/capstan/internal/base/printable"
+)
+
+// The checks in this file apply to every verb.
+
+// excludes is the annotation of a flag that lists, in turns, another flag and why the two do not go together.
+const excludes = "capstan_excludes"
+
+// exclusive makes a verb refuse the first flag together with any of the others.
+func exclusive(cmd *cobra.Command, why, name string, others ...string) {
+	flag := cmd.Flag(name)
+	if flag.Annotations == nil {
+		flag.Annotations = map[string][]string{}
+	}
+	for _, other := range others {
+		flag.Annotations[excludes] = append(flag.Annotations[excludes], other, why)
+	}
+}
+
+func checkExclusive(cmd *cobra.Command) (err error) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		for pair := range slices.Chunk(f.Annotations[excludes], 2) {
+			if f.Changed && cmd.Flags().Changed(pair[0]) {
+				err = fmt.Errorf("%s: leave out --%s or --%s", pair[1], pair[0], f.Name)
+			}
+		}
+	})
+	return err
+}
+
+// checkSwallowed refuses a value that is one of the verb's flags. After `--exclude $UNSET --dry-run`, the
+// command would not be a dry run.
+func checkSwallowed(cmd *cobra.Command) (err error) {
+	flags := cmd.Flags()
+	isFlag := func(word string) bool {
+		name, _, _ := strings.Cut(word, "=")
+		if long, isLong := strings.CutPrefix(name, "--"); isLong {
+			return flags.Lookup(long) != nil
+		}
+		return len(word) == len("-n") && word[0] == '-' && flags.ShorthandLookup(word[1:]) != nil
+	}
+	flags.VisitAll(func(f *pflag.Flag) {
+		values := []string{f.Value.String()}
+		if list, isList := f.Value.(pflag.SliceValue); isList {
+			values = list.GetSlice()
+		}
+		if i := slices.IndexFunc(values, isFlag); f.Changed && i >= 0 {
+			err = fmt.Errorf("--%s lacks its value, and has taken %s for it", f.Name, values[i])
+		}
+	})
+	return err
+}
+
+// takesEmptyWords has the verbs that pass their arguments on, or for which an empty one is a value.
+var takesEmptyWords = []string{"config set", "daemon", "dev score", "lockcert-worker"}
+
+// checkEmpty refuses an empty argument, which is usually an unset variable. As a path it would mean the
+// working directory.
+func checkEmpty(cmd *cobra.Command, args []string) error {
+	if i := slices.Index(args, ""); i >= 0 && !slices.Contains(takesEmptyWords, verbOf(cmd)) {
+		return fmt.Errorf("argument %d is empty: say `%s`", i+1, synopsis(cmd))
+	}
+	return nil
+}
+
+func checkSlips(cmd *cobra.Command, args []string) error {
+	if err := checkSwallowed(cmd); err != nil {
+		return err
+	}
+	if err := checkExclusive(cmd); err != nil {
+		return err
+	}
+	return checkEmpty(cmd, args)
+}
+
+func verbOf(cmd *cobra.Command) string {
+	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
+}
+
+func synopsis(cmd *cobra.Command) string { return strings.TrimSuffix(cmd.UseLine(), " [flags]") }
+
+// warnf tells what a command takes away, or may have misunderstood. The arguments stay text.
+func warnf(cmd *cobra.Command, format string, args ...any) {
+	cmd.PrintErrln(printable.Escape("warning: " + fmt.Sprintf(format, args...)))
+}

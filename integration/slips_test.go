@@ -1,0 +1,278 @@
+package integration
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
+)
+
+// A slip is a command line with a mistake. The shell runs it in the directory /scratch/ann of a mount at $M, where
+// $T is a directory of this host.
+type slip struct {
+	line string
+	says string // a part of the output
+	// goesOn says that the command takes effect with a warning. The line must then undo that.
+	goesOn bool
+}
+
+func refused(line, says string) slip { return slip{line: line, says: says} }
+func warned(line, says string) slip  { return slip{line: line, says: says, goesOn: true} }
+
+const (
+	fromTheRoot = "count from the root of the file system"
+	twice       = "it takes one value"
+)
+
+// slips has a row for each verb that deletes, overwrites, moves or limits. It tries a relative path, a forgotten
+// flag, a repeated flag, a wrong unit and a wrong name, as far as the verb has such arguments. The test itself adds
+// an empty argument.
+var slips = map[string][]slip{
+	"purge": {
+		refused("--direct . --unused 1ms --apply", fromTheRoot),
+		refused("--direct job --unused 1ms --apply", fromTheRoot),
+		refused("/scratch/ann --unused 1ms --apply", "add --direct"),
+		refused(". --apply", "as in --unused 30d"),
+		refused(". --unused 30d --unused 1ms --apply", twice),
+		refused(". --unused 30 --apply", "no duration"),
+		refused(". --unused 3M --apply", "for 3 months write 90d"),
+		warned(". --unused 3m --apply", "means minutes"),
+		refused(". --unused 1ms --exclude job f --apply", `"f" is unexpected`),
+		refused(". --unused 1ms --apply --exclude --empty-dirs", "--exclude lacks its value"),
+		refused("--direct /scratch --unused 1ms --apply --exclude /mnt/a/scratch/ann", `leave out the mountpoint "/mnt/a"`),
+		refused("--direct / --unused 1ms --apply --exclude $M/home", "leave out the mountpoint"),
+		refused(". --unused 1ms --apply --on 7d", "--on only lists: leave out --apply"),
+		refused(". --unused 1ms --apply --record-every 7d", "needs --record"),
+		refused("--job $T/missing", "there is no"),
+		refused("--forget typo", "no record"),
+	},
+	"migrate": {
+		refused("--direct . --pool data", fromTheRoot),
+		refused(".", "as in --pool"),
+		refused(". --pool data --pool other", twice),
+		refused(". --pool dta", "there is no pool"),
+		refused(". --pool meta", "holds no file data"),
+		refused(". --pool data --from dta", "there is no pool"),
+		refused(". --pool data --unused 30", "no duration"),
+	},
+	"copy": {
+		refused("$T/empty . --delete --exclude --dry-run", "--exclude lacks its value"),
+		refused("$T/empty . --delete --dry-run true", `"true" is unexpected`),
+		refused("$T/typo . --delete", "no such file"),
+	},
+	"mirror": {
+		refused(". $M/home", "--overwrite"),
+		refused(". $M/new --keep 30 --keep 2", twice),
+		refused(". $M/home --every 5m --overwrite", "leave out"),
+		refused("--job $T/missing", "there is no"),
+	},
+	"mirror promote": {refused(".", "mirror")},
+	"undelete":       {refused("--direct f --to .", fromTheRoot), refused("f --at 1d --at 2d", twice)},
+	"snap restore": {
+		refused("--direct .snap/s", fromTheRoot),
+		refused("$M/home", "snapshot"),
+		refused("$M/home/.snap/typo", "no such file"),
+	},
+	"snap rmtree": {
+		refused(".", "confirm with --yes"),
+		refused("--direct . --yes", fromTheRoot),
+		refused("$M/link/../bob --yes", "symbolic link"),
+		refused("/var --yes", "Capstan mount"),
+	},
+	"snap schedule": {
+		warned("$M/new --every 1h --keep-daily 9 --protected && capstan snap schedule $M/new --every 1h --keep-last 2",
+			"no longer has --keep-daily 9 --protected"),
+		warned("$M/new --remove", "removed the schedule --every 1h --keep-last 2"),
+		warned(". --remove", "had no schedule"),
+		refused(". --keep-last 0", "--every"),
+		refused(". --every 1h", "--keep"),
+		refused(". --every 1h --keep-last 9 --keep-last 1", twice),
+		refused("--direct . --remove", fromTheRoot),
+		refused("/var --remove", "add --direct"),
+	},
+	"snap protect": {refused("--direct .snap/s --off", fromTheRoot), refused("$M/home/.snap/typo --off", "no such file")},
+	"quota on":     {refused("--direct .", fromTheRoot), refused(". --grace 7", "no duration")},
+	"quota off":    {refused("$M/home", "add --force"), refused("--direct . --force", fromTheRoot)},
+	"quota set": {
+		warned("$M/home --bytes 2MiB && capstan quota rm $M/home", "holds 5 MiB, so nobody can write"),
+		warned("$M/home --user 2001 --bytes 100 && capstan quota set $M/home --user 2001 --bytes 1G", "cannot write there"),
+		refused(". --user 2001", "no limit is given"),
+		refused(". --user 1 --user 2 --bytes 1G", twice),
+		refused(". --user 1 --group 2 --bytes 1G", "one owner"),
+		refused(". --files 1MB", "no count"),
+		refused("--direct . --bytes 1G", fromTheRoot),
+	},
+	"quota rm": {
+		warned("$M/new", "had the limits 1 GiB"),
+		warned("$M/home --user 2002", "had no limits"),
+		refused("--direct .", fromTheRoot),
+	},
+	"quota import": {refused("--direct . $T/typo.csv", fromTheRoot), refused("$M/home $T/typo.csv", "no such file")},
+	"rate set": {
+		warned("user 2001 --bytes 100 && capstan rate rm user 2001", "write 100M"),
+		refused("user 2001", "give --bytes"),
+		refused("key typo --ops 5", "there is no key"),
+		refused("user 2001 --ops 5 --ops 6", twice),
+	},
+	"rate rm":      {refused("user 2002", "has no rate limit")},
+	"volume adopt": {refused("v job", "from the root"), refused("v /typo", "typo")},
+	"volume resize": {
+		refused("vol --size 10", "below its contents"),
+		refused("vol", "--size is missing"),
+		refused("vol --size 1G --size 2G", twice),
+	},
+	"volume rm":     {refused("typo", "does not exist"), refused("vol typo", `"typo" is unexpected`)},
+	"s3 bucket add": {refused("bucket job", "no absolute path")},
+	"s3 bucket rm":  {refused("typo", "does not exist")},
+	"s3 key rm":     {refused("typo", "does not exist")},
+	"audit off":     {refused("--direct .", fromTheRoot)},
+	"lost":          {refused("--accept typo", "no such file")},
+	"umount":        {refused("$T", "mount")},
+	"bench":         {refused("--direct .", fromTheRoot)},
+	"fsck":          {refused("job", "must begin with /"), refused("--repair --undo $T/log", "leave out")},
+	"damage accept": {refused(".", "paths begin at the root")},
+	"auth create": {
+		refused("k --path job --out $T/k", "from the root"),
+		refused("k --out $CAPSTAN_CONF", "choose another --out"),
+		warned("k --path $M/home --out $T/k && capstan auth revoke k", "not from a mountpoint"),
+	},
+	"auth revoke":        {refused("typo", "there is no key")},
+	"blocklist add":      {refused("client.9", "is no instance")},
+	"config set":         {refused("osd_out_afte 10m", "did you mean"), refused("osd_out_after 3M", "should be a time")},
+	"config unset":       {refused("osd_out_afte", "did you mean")},
+	"encryption destroy": {refused("$C/osd.0", "add --yes")},
+	"fs rm-data-pool":    {refused("typo", "not among the pools")},
+	"fs set":             {refused("ranks 0", "1 to 256")},
+	"mon backup":         {refused("$CAPSTAN_CONF", "choose another file name")},
+	"mon restore":        {refused("$T/typo --data $C/mon.a", "capstan: ")},
+	"mon rm":             {refused("a", "the last monitor"), refused("typo", "typo")},
+	"osd crush class":    {refused("9 ssd", "no OSD")},
+	"osd crush move":     {refused("0 rak=a", "says no place")},
+	"osd crush weight": {
+		refused("0 4T", "a weight is a number"),
+		warned("0 4000 && capstan osd crush weight 0 0.02", "a weight counts TiB"),
+	},
+	"osd down":     {refused("9", "no OSD")},
+	"osd drain":    {refused("9", "9")},
+	"osd out":      {refused("9", "no OSD"), refused("0 1", `"1" is unexpected`)},
+	"osd reweight": {refused("0 50", "from 0 to 1")},
+	"osd rm":       {refused("0", "osd drain 0")},
+	"osd wipe":     {refused("f --yes", "not a block device")},
+	"pg give-up":   {refused("all --yes", "no PG is lost")},
+	"pg repair":    {refused("9.9", "no PG")},
+	"pg revive":    {refused("all osd.0 --yes", "no PG is lost")},
+	"pool rm":      {refused("other", "--yes"), refused("data --yes", "cannot be removed"), refused("typo --yes", "no pool")},
+	"pool set": {
+		warned("other size 2 && capstan pool set other size 3", "delete all but 2"),
+		warned("other min_size 1 && capstan pool set other min_size 2", "where it needed 2"),
+		refused("data class sdd", `class "sdd"`),
+	},
+	"server hold":     {refused("typo --for 1h", "no server"), refused("typo", "--for")},
+	"server retire":   {refused("typo", "no server")},
+	"server rm":       {refused("typo", "no server")},
+	"server stop-mds": {refused("typo", "no server")},
+	// These only read, but an empty answer would be taken for a fact.
+	"find":   {refused(". --pool dta", "there is no pool"), refused(". --expiring", "no nightly purge")},
+	"events": {refused("--kind typo", "none of")},
+}
+
+// withoutSlips lists the verbs that take nothing away, or that have no argument to get wrong.
+var withoutSlips = strings.Split("audit ls,audit on,audit show,auth ca,auth enable,auth ls,auth renew,auth replace-ca,auth require,"+
+	"auth token,balance history,balance off,balance on,balance plan,balance status,blocklist ls,caps,config,config ls,config show,csi,"+
+	"daemon,damage ls,damage repair,dashboard,demo,dev down,dev kill,dev score,dev status,dev up,df,du,encryption convert,"+
+	"encryption new-secret,encryption rotate,encryption status,encryption unlock,fs add-data-pool,fs dump,fs repaired,fs status,"+
+	"fs subtrees,health,init,join,lockcert,locks,mds,metrics,mon,mon add,mon finalize,mon ls,mount,mount-helper,osd,osd add,osd df,"+
+	"osd dump,osd fsck,osd in,osd perf,osd tree,pg copies,pg deep-scrub,pg ls,pg query,pg scrub,pool create,pool estimate,pool ls,"+
+	"quota export,quota report,rate ls,report-exit,s3 bucket ls,s3 key create,s3 key ls,s3 serve,server,server ls,server ok-to-stop,"+
+	"server release,server set-address,server start-mds,sessions,snap clone,snap create,snap diff,snap du,snap ls,snap schedules,"+
+	"snap versions,status,sync,top,trace,version,versions,volume create,volume info,volume key,volume ls,volume pvs,warmup,watch,why", ",")
+
+func TestEveryVerbHasItsSlips(t *testing.T) {
+	page, err := os.ReadFile("../docs/reference/cli.md") // a test of cmd/capstan keeps it complete
+	must(t, err)
+	rows := regexp.MustCompile("(?m)^\\| `([a-z][a-z0-9-]*(?: [a-z][a-z0-9-]*)*)[ `]").FindAllStringSubmatch(string(page), -1)
+	if len(rows) != len(slips)+len(withoutSlips) {
+		t.Errorf("there are %d verbs, but %d are listed", len(rows), len(slips)+len(withoutSlips))
+	}
+	for _, row := range rows {
+		if verb := strings.TrimSuffix(row[1], " ranks"); slips[verb] == nil && !slices.Contains(withoutSlips, verb) {
+			t.Errorf("`capstan %s` needs a row in slips, unless it takes nothing away", verb)
+		}
+	}
+}
+
+func TestNoSlipTakesAnythingAway(t *testing.T) {
+	c := harness.Up(t, harness.Secure())
+	s := newSlipShell(t, c)
+	s.must(`mkdir -p $M/scratch/ann/job $M/scratch/bob $M/bob $M/home $M/new $T/empty; cd $M; ln -s scratch/ann link
+		echo x | tee scratch/ann/f scratch/ann/job/f scratch/bob/f bob/f; truncate -s 5M home/big; chown 2001 home/big
+		mkdir home/.snap/s; capstan quota set home --user 2001 --bytes 1G; capstan quota set new --bytes 1G
+		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other; capstan sync .`)
+	s.await(`capstan quota report $M/home --all | grep '^2001 .* 5 MiB' && capstan volume info vol | grep '100 B'`)
+	const state = `cd $M; find . -type f ! -name '*.mirror-lock' -printf '%p %s\n' | sort; ls home/.snap; capstan quota export home; capstan pool ls
+		capstan auth ls; capstan rate ls; capstan volume ls; capstan config ls; capstan snap schedules; cksum <$CAPSTAN_CONF`
+	before := s.must(state)
+
+	for verb, trials := range slips {
+		for _, trial := range append(trials, refused("''", "")) {
+			line := "capstan " + verb + " " + trial.line
+			out, err := s.run("cd $M/scratch/ann; " + line)
+			if (err == nil) != trial.goesOn || !strings.Contains(out, trial.says) {
+				t.Errorf("%s: %v: %s\nwant %q", line, err, out, trial.says)
+			}
+		}
+	}
+	if out, err := s.run("cd $M/scratch/ann; capstan snap rmtree '' --yes"); err == nil {
+		t.Errorf("an empty path is accepted: %s", out)
+	}
+	if after := s.must(state); after != before {
+		t.Errorf("the slips have changed this:\n%s\ninto this:\n%s", before, after)
+	}
+
+	s.must(`cd $M/link; capstan snap rmtree ../bob --yes; test -e $M/bob/f; ! test -e $M/scratch/bob`)
+}
+
+// slipShell runs scripts with the program under test as `capstan`.
+type slipShell struct {
+	t   *testing.T
+	env []string
+}
+
+func newSlipShell(t *testing.T, c *harness.Cluster) slipShell {
+	dir := t.TempDir()
+	must(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o755)))
+	sh(t, dir, `cp "$1" capstan`, harness.Binary(t))
+	return slipShell{t, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "LC_ALL=C", "T="+dir, "C="+c.Dir,
+		"M="+c.Mount("-o", "allow_other"), "CAPSTAN_CONF="+c.Conf())}
+}
+
+func (s slipShell) run(script string) (string, error) {
+	cmd := exec.CommandContext(s.t.Context(), "bash", "-euc", script)
+	cmd.Env = s.env
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (s slipShell) must(script string) string {
+	s.t.Helper()
+	out, err := s.run(script)
+	if err != nil {
+		s.t.Fatalf("%s: %v: %s", script, err, out)
+	}
+	return out
+}
+
+func (s slipShell) await(script string) {
+	s.t.Helper()
+	testkit.Await(s.t, script, func() error {
+		_, err := s.run(script)
+		return err
+	})
+}
