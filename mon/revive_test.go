@@ -56,7 +56,8 @@ func TestARevivalFencesTheDaemonsThatRememberTheRejectedCopy(t *testing.T) {
 		}
 
 		before := w.s.FS
-		if revive(false); w.s.FS != before {
+		revive(false)
+		if w.s.FS != before {
 			t.Fatalf("pool %d: a revival that rejects nothing has changed the FSMap", pool)
 		}
 		revive(true)
