@@ -18,9 +18,11 @@ import (
 var ErrUnaccepted = loss.ErrUnaccepted
 
 // owner stands for the user who runs the client. All of its losses concern that user.
-func owner() loss.Asker {
+func owner() loss.Asker { return ownerIn(0) }
+
+func ownerIn(session uint32) loss.Asker {
 	uid := uint32(os.Geteuid())
-	return loss.Asker{Author: author.Author{UID: uid}, User: uid, Admin: true}
+	return loss.Asker{Author: author.Author{UID: uid, Session: session}, User: uid, Admin: true}
 }
 
 // askerOf counts the host's root as an administrator even if the key squashes it: the ledger belongs to the host.
@@ -53,6 +55,19 @@ func (c *Client) vouchToOwner() error {
 	return c.env.Losses.Vouch(loss.Asker{Author: asker.Author, User: asker.User, Admin: true, Alone: isAlone}, true)
 }
 
+// SyncFrom is Sync for a command in a session of this host, which gets each error at least once.
+func (c *Client) SyncFrom(ctx context.Context, session uint32) error {
+	if err := c.Flush(ctx); err != nil {
+		return err
+	}
+	return c.env.Losses.Vouch(ownerIn(session), true)
+}
+
+// LossesFrom is Losses for such a command.
+func (c *Client) LossesFrom(session uint32) LossReport {
+	return c.env.Losses.Report(ownerIn(session), c.env.Holders.Stopped())
+}
+
 // SyncSession is Sync for one session of the user who runs the client. Other users' losses are no error.
 func (c *Client) SyncSession(ctx context.Context, session uint32) error {
 	if err := c.Flush(ctx); err != nil {
@@ -75,7 +90,7 @@ func (c *Client) Vouch(k *Caller, tell bool) error {
 }
 
 // Losses lists what this client has lost, and on a mount also what the earlier processes have.
-func (c *Client) Losses() LossReport { return c.env.Losses.Report(owner(), c.env.Holders.Stopped()) }
+func (c *Client) Losses() LossReport { return c.LossesFrom(0) }
 
 // AcceptLosses ends the errors that lost changes cause, for all users, and counts those losses.
 func (c *Client) AcceptLosses() int {

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -186,4 +187,27 @@ func TestSyncFollowsALinkToAnotherMount(t *testing.T) {
 		shell(programForUsers(t)+" sync "+path, "changes are lost")
 		shell(programForUsers(t)+" lost "+path, "/dir/copy")
 	}
+}
+
+func TestUnmountDoesNotVouchForACrashedMount(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	for options, want := range map[string]string{"rw": "its process has ended", "restart": "changes were lost"} {
+		mnt := c.Mount("-o", options, "--dirty-expire", "1m")
+		must(t, os.WriteFile(mnt+"/"+options, []byte(strings.Repeat("x", 1<<16)), 0o644))
+		var status struct{ PID int }
+		must(t, json.Unmarshal([]byte(c.Must("daemon", mnt, "status", "--json")), &status))
+		must(t, unix.Kill(status.PID, unix.SIGKILL))
+		refuses(t, c, []string{want, "is unmounted"}, "umount", mnt)
+	}
+}
+
+func TestOnlyTheCommandWhoseCloseHasFailedIsFreed(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart,allow_other", "--dirty-expire", "1m")}
+	must(t, os.Chmod(s.mnt, 0o777))
+	shell := userShell(t, s.mnt, "2001")
+	shell("seq 9999 >original && mkfifo copied go && exec 6<>copied 7<>go && capstan sync .", "ok")
+	shell(`bash -c '{ cat original; echo >&6; read -u 7; x=$(true); } >copy; exec rm original' & read -u 6`, "ok")
+	s.crash(t)
+	shell("echo >&7; wait; test -e original", "ok")
 }

@@ -92,7 +92,7 @@ func askLosses(ctx context.Context, m *localmount.Info) (report client.LossRepor
 	const patience = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	text, err := admin.Call(ctx, localmount.ControlSocket(m.Dev), "lost", nil)
+	text, err := admin.Call(ctx, localmount.ControlSocket(m.Dev), "lost", localmount.OwnSyncRequest())
 	if err != nil {
 		return report, err
 	}

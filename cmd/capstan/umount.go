@@ -16,7 +16,7 @@ func umountCmd() *cobra.Command {
 	var lazy, force bool
 	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Unmount the file system", Args: cobra.ExactArgs(1),
 		Long: `Makes all changes durable and unmounts. If changes were lost and nobody has accepted that, it
-unmounts all the same, lists them and exits with 1.`,
+unmounts all the same, lists them and exits with 1. It also exits with 1 if the mount's process has died.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			u := unmounter{cmd: cmd, dir: args[0]}
 			switch {
@@ -46,12 +46,16 @@ func (u *unmounter) warn(err error) {
 	u.unflushed = true
 }
 
-// unmount first asks for the losses. A mount whose process is gone has none to list.
+// unmount first asks for the losses.
 func (u *unmounter) unmount(how localmount.UnmountMode) error {
 	if m, err := localmount.At(u.dir); err == nil && m != nil {
 		u.point = m.Point
-		if u.report, err = askLosses(u.cmd.Context(), m); errors.Is(err, context.DeadlineExceeded) {
+		switch u.report, err = askLosses(u.cmd.Context(), m); {
+		case err == nil || u.unflushed:
+		case errors.Is(err, context.DeadlineExceeded):
 			u.warn(fmt.Errorf("the mount does not say what it has lost: %w", err))
+		case m.IsDead():
+			u.warn(localmount.ErrDead)
 		}
 	}
 	return localmount.Unmount(u.dir, how)

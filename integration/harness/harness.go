@@ -220,7 +220,10 @@ func (c *Cluster) CacheDir() string {
 // Unmount takes a mount down cleanly.
 func (c *Cluster) Unmount(mnt string) {
 	c.t.Helper()
-	c.Must("umount", mnt)
+	// Tests kill mounts on purpose.
+	if out, err := c.Run("umount", mnt); err != nil && !strings.Contains(out, "its process has ended") {
+		c.t.Fatalf("capstan umount %s: %v\n%s", mnt, err, out)
+	}
 }
 
 // Procs lists the daemons.

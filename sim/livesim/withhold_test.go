@@ -207,3 +207,19 @@ func TestAConflictingDeletionStillEndsItsProgramsPrefix(t *testing.T) {
 		o.comeBack("unlink /d/a", "mkdir /d/result")
 	})
 }
+
+func TestReturnDeletesNothingInADirectoryThatWasMoved(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		o.delegate("e")
+		o.away.setCut(true)
+		o.must(errors.Join(o.away.remove("d/a"), o.away.remove("e/a")))
+		o.must(errors.Join(o.peer.rename("d", "saved"), o.peer.sync()))
+		o.evict()
+		o.away.setCut(false)
+		time.Sleep(10 * time.Second)
+		o.must(o.away.sync())
+		o.peer.expect("saved/a", []byte("old"))
+		o.peer.expect("e/a", nil)
+	})
+}

@@ -57,6 +57,22 @@ func UserOf(thread uint32) uint32 {
 	return forFiles
 }
 
+// UserInNamespace returns the id that a user of this host has in the user namespace of a thread. Without such
+// an id it returns uid.
+func UserInNamespace(thread, uid uint32) uint32 {
+	ranges, err := os.ReadFile(fmt.Sprintf("/proc/%d/uid_map", thread))
+	if err != nil {
+		return uid
+	}
+	for line := range strings.Lines(string(ranges)) {
+		var inside, outside, count uint32
+		if _, err := fmt.Sscan(line, &inside, &outside, &count); err == nil && uid >= outside && uid-outside < count {
+			return inside + uid - outside
+		}
+	}
+	return uid
+}
+
 func readProcess(thread uint32) process {
 	field := readStatus(thread)
 	pid, pidErr := strconv.ParseUint(field("Tgid"), 10, 32)

@@ -1,6 +1,8 @@
 package inode
 
 import (
+	"sync/atomic"
+
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
@@ -26,8 +28,12 @@ type Handle struct {
 	errorsSeen uint64 // Errors.seq at the last fsync
 	errorsOld  uint64 // and at the open
 	closeSeen  uint64 // and at the last close of a descriptor
-	told       bool   // it was open for writing at a loss, and a call on it has reported that
 	saved      *mountstate.File
+
+	// These say how a handle that was open for writing at a loss has reported that.
+	refused  atomic.Bool // a write or an fsync has failed, and all further ones will
+	told     bool        // an fsync has failed, or a close by the opener's process
+	toldName string      // the command name of that process then
 }
 
 // Opens is the handle's share of its inode's counts.
@@ -96,6 +102,14 @@ func (h *Handle) Lost() error {
 
 // Writable implements op.OpenFile. Further writes would leave a gap where the lost ones were.
 func (h *Handle) Writable() error {
+	err := h.unwritable()
+	if err != nil && h.Write {
+		h.refused.Store(true)
+	}
+	return err
+}
+
+func (h *Handle) unwritable() error {
 	if h.Write && h.Life < h.Inode.Errors.dataLost {
 		return op.ErrLost
 	}
@@ -164,29 +178,42 @@ func (h *Handle) FsyncError(o *op.Op) error {
 func (h *Handle) CloseError(o *op.Op) error {
 	e := &h.Inode.Errors
 	switch {
-	case !h.Write || h.errorsSeen >= e.seq && h.Writable() == nil:
-		return h.Writable()
+	case !h.Write || h.errorsSeen >= e.seq && h.unwritable() == nil:
+		return h.unwritable()
 	case o.Thread && author.IsExiting(o.PID): // nobody sees the result
-		return h.Writable()
-	case h.errorsSeen >= e.seq:
-		return h.refusal()
-	case !h.wasWriting() && !h.Inode.table.Env.Losses.Closed(h.Inode.Ino):
-		return h.refusal()
+		return h.unwritable()
+	case h.errorsSeen >= e.seq, !h.wasWriting() && !h.Inode.table.Env.Losses.Closed(h.Inode.Ino):
+		return h.failClose(o, h.unwritable())
 	case !o.Thread: // a program that uses the library has only one descriptor
 		h.told = h.wasWriting()
 		o.ActFor(h.opener)
 		return h.FsyncError(o)
-	case h.closeSeen == e.seq && !new(author.Processes).SameProcess(o.PID, h.opener.Thread):
-		return h.refusal()
+	case h.closeSeen == e.seq && !h.openedBy(o):
+		return h.unwritable()
 	}
 	h.closeSeen = e.seq
-	h.told = h.wasWriting()
-	return e.last
+	if !h.wasWriting() {
+		return e.last
+	}
+	return h.failClose(o, e.last)
+}
+
+func (h *Handle) openedBy(o *op.Op) bool {
+	return !o.Thread || h.opener.Thread == 0 || new(author.Processes).SameProcess(o.PID, h.opener.Thread)
+}
+
+// failClose returns err, and notes if that tells the opener.
+func (h *Handle) failClose(o *op.Op, err error) error {
+	if err != nil && h.openedBy(o) {
+		h.told = true
+		h.toldName = author.Name(new(author.Processes).ProcessOf(h.opener).Thread)
+	}
+	return err
 }
 
 func (h *Handle) wasWriting() bool { return h.Write && h.errorsOld < h.Inode.Errors.seq }
 
-// refusal is Writable for a call that reports the result.
+// refusal is Writable for an fsync.
 func (h *Handle) refusal() error {
 	err := h.Writable()
 	h.told = h.told || h.Write && err != nil
@@ -223,10 +250,10 @@ func (h *Handle) RestoreInSnapshot(saved *mountstate.File) { h.saved = saved }
 // Close ends the mirror, and the stop for a loss that h has reported. The caller has removed the handle from the inode's counts.
 func (h *Handle) Close() {
 	switch losses := &h.Inode.table.Env.Losses; {
-	case h.told && (h.Writable() != nil || h.opener.Thread == 0): // its writes have failed too
+	case h.told && (h.refused.Load() || h.opener.Thread == 0):
 		losses.Told(h.Inode.Ino, h.opener)
 	case h.told:
-		losses.MayHaveTold(h.Inode.Ino, h.opener)
+		losses.MayHaveTold(h.Inode.Ino, h.opener, h.toldName)
 	}
 	if h.saved != nil {
 		h.Inode.table.Env.State.Files.Remove(h.saved)

@@ -43,10 +43,11 @@ type record struct {
 	path  string // the saved path may be cut short
 	cause error
 
-	// A successor tells these users again, and forgets the sessions.
-	toldUsers, acceptingUsers, toldSessions []uint32
-	// sessionsAtEnd were running when the author's session had ended. Any of them may have started that one.
-	sessionsAtEnd map[uint32][]uint32
+	// A successor tells these users again.
+	toldUsers, acceptingUsers []uint32
+
+	sessionsAtEnd sessions // that were running when the author's session had ended
+	toldSessions  map[uint32]bool
 }
 
 func (r *record) what() string          { return mountstate.Text(r.What[:]) }

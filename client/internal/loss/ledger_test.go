@@ -208,3 +208,24 @@ func TestEachRunningSessionOfTheUserIsTold(t *testing.T) {
 	defer endLater()
 	expectSync(t, "a later job", l.Vouch(Asker{Author: later}, true), false)
 }
+
+func TestManySessionsAreToldAcrossATakeover(t *testing.T) {
+	step, endStep := startSession(t)
+	var jobs []author.Author
+	for range maxTold + 2 {
+		job, end := startSession(t)
+		defer end()
+		jobs = append(jobs, job)
+	}
+	l := newLedger()
+	loseData(l, 7, step)
+	endStep()
+	last := jobs[len(jobs)-1]
+	for _, job := range jobs[:len(jobs)-1] {
+		expectSync(t, "a job's first sync", l.Vouch(Asker{Author: job}, true), true)
+	}
+	successor := newLedger()
+	successor.index(successor.store(*l.records[0].Loss, "/f", ErrLost))
+	expectSync(t, "the last job's first sync", successor.Vouch(Asker{Author: last}, true), true)
+	expectSync(t, "its second", successor.Vouch(Asker{Author: last}, true), false)
+}

@@ -25,14 +25,17 @@ type stop struct {
 type spared struct {
 	process uint32
 	alone   bool
+	name    string
 }
 
-func (r *record) spared() spared { return spared{r.Spared, r.SparedAlone} }
+func (r *record) spared() spared {
+	return spared{r.Spared, r.SparedAlone, mountstate.Text(r.SparedName[:])}
+}
 
 func (s spared) includes(p *author.Processes, caller author.Author) bool {
 	ancestry := p.Ancestry(caller.Thread)
-	if s.alone && len(ancestry) > 0 {
-		ancestry = ancestry[:1]
+	if s.alone { // a shell runs its last command in its own process
+		return len(ancestry) > 0 && ancestry[0] == s.process && author.Name(s.process) == s.name
 	}
 	return slices.Contains(ancestry, s.process)
 }
@@ -182,13 +185,15 @@ func (l *Ledger) Told(file wire.Ino, opener author.Author) {
 }
 
 // MayHaveTold is Told for a handle on which only a close has failed. Many programs ignore that, so the shell that
-// has started the opener stays stopped. So do the opener's children, since it may itself be a shell.
-func (l *Ledger) MayHaveTold(file wire.Ino, opener author.Author) {
+// has started the opener stays stopped. So do the opener's children, since it may itself be a shell. name is
+// the opener's command name at that close.
+func (l *Ledger) MayHaveTold(file wire.Ino, opener author.Author, name string) {
 	process := new(author.Processes).ProcessOf(opener).Thread
 	l.changeStops(file, opener, func(r *record) {
 		if r.Spared == 0 {
 			r.Spared = process
 			r.SparedAlone = true
+			mountstate.SetText(r.SparedName[:], name)
 		}
 		r.OpenFile = 0
 	})

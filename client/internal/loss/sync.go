@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // ErrUnaccepted is the result of a sync after a loss.
 var ErrUnaccepted = errors.New("changes are lost")
 
-// maxTold is how many sessions are told of a loss, and how many users if its own user is not known.
+// maxTold is how many users are told of a loss if its own user is not known.
 const maxTold = 64
 
 func withTold(told []uint32, id uint32) []uint32 {
@@ -40,12 +41,6 @@ func (r *record) concerns(a Asker) bool { return a.Admin || r.isOwn(a.Author) }
 func (r *record) authorIsGone() bool { return r.SessionEnded || !r.OfHost || r.By.Session == 0 }
 
 func (r *record) toldToUser() bool { return r.ToldUser && r.authorIsGone() }
-
-// hasYetToTell reports whether a session may have waited for the author's, as a job does for its step.
-func (r *record) hasYetToTell(session uint32) bool {
-	return session != 0 && len(r.sessionsAtEnd[session]) > 0 && len(r.toldSessions) < maxTold &&
-		!slices.Contains(r.toldSessions, session)
-}
 
 // mayBeAnotherUsers is for a volume, where only the owner of the file hints at the author's user.
 func (r *record) mayBeAnotherUsers(a Asker) bool {
@@ -87,7 +82,7 @@ func (l *Ledger) Vouch(a Asker, tell bool) error {
 		if tell {
 			r.ToldUser = r.ToldUser || r.isOwn(a.Author) || !r.OfHost && a.Thread == 0
 			r.ToldAdmin = r.ToldAdmin || a.Admin
-			r.toldSessions = withTold(r.toldSessions, a.Session)
+			r.tellSession(a.Session)
 			if r.By.UID == author.AnyUser {
 				r.toldUsers = withTold(r.toldUsers, a.User)
 			}
@@ -171,7 +166,8 @@ func (r *record) awaitsSessionEnd() bool { return (r.FailsSyncs || r.Stops) && !
 // their stops.
 func (l *Ledger) sweep() error {
 	l.mu.Lock()
-	waiting, upTo := slices.ContainsFunc(l.records, (*record).awaitsSessionEnd), l.last
+	waiting := slices.ContainsFunc(l.records, func(r *record) bool { return r.awaitsSessionEnd() || r.lacksSessions() })
+	upTo := l.last
 	l.mu.Unlock()
 	if !waiting {
 		return nil
@@ -182,11 +178,14 @@ func (l *Ledger) sweep() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	restored := map[mountstate.SessionSet]sessions{}
 	for _, r := range l.records {
+		if r.lacksSessions() {
+			r.restoreSessions(members, restored)
+		}
 		if r.Number <= upTo && r.awaitsSessionEnd() && len(members[r.By.Session]) == 0 {
 			r.Stops = false
-			r.SessionEnded = true
-			r.sessionsAtEnd = members
+			r.endSession(members)
 			l.stops = nil
 		}
 	}

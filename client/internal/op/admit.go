@@ -149,7 +149,11 @@ func (o *Op) Stopped() bool {
 
 // Asker describes the caller to the ledger of losses.
 func (o *Op) Asker(admin bool) loss.Asker {
-	return loss.Asker{Author: o.Intent().By, User: o.UID, Admin: admin}
+	user := o.UID
+	if o.Idmapped != nil { // a container's mount maps the ids as its user namespace does
+		user = author.UserInNamespace(o.PID, o.UID)
+	}
+	return loss.Asker{Author: o.Intent().By, User: user, Admin: admin}
 }
 
 // Admit is Env.Admit for the operation.

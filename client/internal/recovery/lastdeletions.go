@@ -39,18 +39,15 @@ func (r *reclaim) postponeDeletion(o *op.Op, last *lastDeletions, s step) bool {
 }
 
 // stillNames reports whether the name in a deletion leads to the inode that the program has deleted.
-func (r *reclaim) stillNames(o *op.Op, ch *strandedChange) (same bool) {
+func (r *reclaim) stillNames(o *op.Op, ch *strandedChange) bool {
 	req := ch.call.Req
-	ask := &wire.Request{Op: wire.OpLookup, Flags: wire.ReqReclaim, Ino: req.Ino, Name: req.Name}
-	lookup := r.newCall(ask, func(m *wire.Reply) {
-		same = m.Target != nil && m.Target.Ino == req.GivenIno || m.Far != nil && m.Far.Ino == req.GivenIno
-	})
-	return r.ask(o, ch.rank, lookup) == nil && same
+	return r.leadsTo(o, ch.rank, place{entryName{req.Ino, req.Name}, req.GivenIno})
 }
 
 // finishDeletions follows all other steps. A refusal comes too late for a cut, so it withholds the deletion.
 func (r *reclaim) finishDeletions(o *op.Op, last *lastDeletions) {
 	r.spreadCuts()
+	stays := map[place]bool{}
 	for _, s := range last.waiting {
 		switch {
 		case r.over():
@@ -59,6 +56,10 @@ func (r *reclaim) finishDeletions(o *op.Op, last *lastDeletions) {
 			r.loseChange(s.change)
 		case r.firstLoss != 0 && s.change.call.Req.Op == wire.OpUnlink:
 			r.withhold(s.change)
+		case r.hasMoved(o, s.change, stays):
+			if !r.over() {
+				r.withhold(s.change)
+			}
 		case r.repeat(o, s.change) != nil && !r.over():
 			r.withhold(s.change)
 		}

@@ -239,8 +239,12 @@ func (r *reclaim) loseData(f *strandedFile) {
 	work := lostWork{file: in}
 	switch rest := f.dataOf(f.restored, len(f.runs)); {
 	case f.deleted && !stops:
-	case f.deleted: // nobody misses the data, but it may have been a copy
+	case f.deleted: // by another host, which may have copied the file without these writes
+		x.What = loss.Data
 		x.Ino = in.Ino
+		x.Owner = in.Attr.UID
+		x.Bytes = uint64(rest.Bytes())
+		x.FailsSyncs = true
 		work.number = r.Env.Losses.Add(x)
 	case len(rest) > 0:
 		x.What = loss.Data

@@ -41,7 +41,22 @@ type Loss struct {
 	Cause [160]byte
 	Path  [512]byte
 
-	SparedAlone bool // the descendants of Spared stay stopped
+	SparedAlone bool     // the descendants of Spared stay stopped
+	SparedName  [16]byte // see Text; with SparedAlone, so does Spared once it has another command name
+
+	// Untold has the sessions that were running when that of the author ended, and whose sync has yet to fail.
+	Untold SessionSet
+}
+
+// SessionSet has one bit for all sessions whose numbers leave the same remainder.
+type SessionSet [256]byte
+
+// Add adds a session.
+func (s *SessionSet) Add(session uint32) { s[session/8%uint32(len(s))] |= 1 << (session % 8) }
+
+// MayHave is false only for a session that was not added.
+func (s *SessionSet) MayHave(session uint32) bool {
+	return s[session/8%uint32(len(s))]&(1<<(session%8)) != 0
 }
 
 // Text returns the string in a field of Loss, which ends at the first NUL.

@@ -104,7 +104,7 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 	_ = f.Close()
 	var result json.RawMessage
 	if m.HasControlSocket() {
-		result, err = admin.Call(ctx, ControlSocket(m.Dev), "sync", nil)
+		result, err = admin.Call(ctx, ControlSocket(m.Dev), "sync", OwnSyncRequest())
 	} else {
 		result, err = m.syncThrough(path)
 	}
@@ -123,6 +123,17 @@ type SyncRequest struct {
 	FlushOnly bool `json:"flush_only"` // earlier losses are no error
 	// Session, if set, is the caller's. The losses of other users and sessions are then no error.
 	Session uint32 `json:"session,omitempty"`
+	// From is the caller's session too, but every loss is an error. The command "lost" also takes it.
+	From uint32 `json:"from,omitempty"`
+}
+
+// OwnSyncRequest asks for all losses that this process's session has yet to hear of.
+func OwnSyncRequest() SyncRequest {
+	session, err := unix.Getsid(0)
+	if err != nil {
+		return SyncRequest{}
+	}
+	return SyncRequest{From: uint32(session)}
 }
 
 // Flush makes the changes of the mount with a control socket durable. Unlike Sync, it does not fail for earlier

@@ -2,6 +2,7 @@ package localmount
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -25,8 +26,14 @@ func FlushAndUnmount(ctx context.Context, dir string, warn func(error)) error {
 func FlushAround(ctx context.Context, dir string, warn func(error), unmount func() error) error {
 	var status mountStatus
 	m, err := At(dir)
-	if err != nil || m == nil || Ask(ctx, ControlSocket(m.Dev), "status", &status) != nil {
-		return unmount() // which explains, or removes a mount whose process is gone
+	if err != nil || m == nil || !m.isCapstan() {
+		return unmount() // which explains
+	}
+	if err := m.awaitStatus(ctx, &status); err != nil {
+		if !errors.Is(err, errNoSocket) {
+			warn(fmt.Errorf("%s: %w", dir, err))
+		}
+		return unmount()
 	}
 	if err := flush(ctx, ControlSocket(m.Dev), status.Data.Buffered); err != nil {
 		warn(fmt.Errorf("%s: buffered writes may be lost: %w", dir, err))
@@ -44,6 +51,33 @@ func FlushAround(ctx context.Context, dir string, warn func(error), unmount func
 		time.Sleep(5 * time.Millisecond)
 	}
 	return nil
+}
+
+var (
+	// ErrDead says that nobody can tell any more whether a mount has stored its last changes.
+	ErrDead = errors.New("its process has ended, and what was not synced may be lost; `capstan events --kind client` names the files")
+
+	errNoSocket = errors.New("the mount has no control socket for this user")
+)
+
+// IsDead reports whether the process of the mount is gone. It waits a while for a successor.
+func (m *Info) IsDead() bool { return m.probe() == mountDead }
+
+// awaitStatus gives the successor of a crashed process time to answer.
+func (m *Info) awaitStatus(ctx context.Context, status *mountStatus) error {
+	for end := time.Now().Add(probeTimeout); ; time.Sleep(20 * time.Millisecond) {
+		err := Ask(ctx, ControlSocket(m.Dev), "status", status)
+		switch {
+		case err == nil || errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
+			return err
+		case m.IsDead():
+			return ErrDead
+		case !m.HasControlSocket() && Ask(ctx, ControlSocket(m.Dev), "status", status) != nil:
+			return errNoSocket
+		case time.Now().After(end):
+			return fmt.Errorf("its process does not answer: %w", err)
+		}
+	}
 }
 
 type mountStatus struct {

@@ -55,23 +55,31 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 		return localmount.Watches{Followed: stats.Followed, Suspended: stats.Suspended}, nil
 	})
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
-	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
+	reg.Register("lost", func(args json.RawMessage) (any, error) {
+		request, err := syncRequestOf(args)
+		return m.client.LossesFrom(request.From), err
+	})
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
 	return admin.Serve(localmount.ControlSocket(m.dev), reg)
 }
 
+func syncRequestOf(args json.RawMessage) (request localmount.SyncRequest, err error) {
+	if bytes.HasPrefix(args, []byte("{")) { // `capstan daemon` sends a list of words
+		err = json.Unmarshal(args, &request)
+	}
+	return request, err
+}
+
 // sync serves the control command of that name.
 func (m *Mounted) sync(args json.RawMessage) (any, error) {
-	var request localmount.SyncRequest
-	if bytes.HasPrefix(args, []byte("{")) { // `capstan daemon` sends a list of words
-		if err := json.Unmarshal(args, &request); err != nil {
-			return nil, err
-		}
+	request, err := syncRequestOf(args)
+	if err != nil {
+		return nil, err
 	}
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), localmount.SyncTimeout)
 	defer cancel()
-	sync := m.client.Sync
+	sync := func(ctx context.Context) error { return m.client.SyncFrom(ctx, request.From) }
 	if request.FlushOnly {
 		sync = m.flush
 	} else if request.Session != 0 {
