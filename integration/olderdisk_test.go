@@ -146,7 +146,7 @@ func TestAnOSDThatHasRunUnderAnOldMonitorIsNamedAndGivenUp(t *testing.T) {
 }
 
 // The objects of a file are named after its inode number, and may lie in PGs that have lost nothing.
-func TestARankOnAnOlderDiskUsesNoInodeNumberAgain(t *testing.T) {
+func TestARankOnAnOlderDiskUsesNoNumberAgain(t *testing.T) {
 	c := withOnePG(t)
 	newInode := func() uint64 {
 		m := c.Mount()
@@ -166,8 +166,14 @@ func TestARankOnAnOlderDiskUsesNoInodeNumberAgain(t *testing.T) {
 		refuses(t, c, []string{"osd.1 may have newer data"}, chore...)
 	}
 	must(t, os.Remove(m+"/new"))
-	c.Unmount(m)
 	if next := newInode(); next < used+1<<30 {
 		t.Errorf("while osd.1 is awaited, inode %#x follows %#x", next, used)
 	}
+
+	taken := make(chan error)
+	go func() { taken <- os.Mkdir(m+"/.snap/s", 0o755) }()
+	saysEventually(t, c, []string{"to take a snapshot, for which osd.1 may have newer metadata"}, "why")
+	startDaemon(t, c, "osd.1")
+	must(t, <-taken)
+	c.Unmount(m)
 }

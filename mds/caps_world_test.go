@@ -15,6 +15,8 @@ import (
 // capWorld is one rank, the objects it stores things in, and clients that follow the rules
 // of section 4. Everything happens in one thread under a clock that the test moves.
 type capWorld struct {
+	beforeStart func() // of each rank; may be nil
+
 	t       *testing.T
 	r       *Rank
 	now     int64
@@ -133,6 +135,9 @@ func (w *capWorld) boot(create bool, epoch wire.Epoch) {
 		blocked[inst] = clustermap.BlockEntry{}
 	}
 	w.step(Event{Kind: Maps, OSDMap: &clustermap.OSDMap{Blocklist: blocked}})
+	if w.beforeStart != nil {
+		w.beforeStart()
+	}
 	w.step(Event{Kind: Start})
 }
 

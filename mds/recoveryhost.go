@@ -12,7 +12,7 @@ func (r *Rank) initRecovery() {
 		Inos: &r.inos, Sessions: r.sessions, Caps: r.caps, Locks: r.locks,
 		Host: recoveryHost{r}, Decode: record.DecodeEntry,
 		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor, GrantBatch: r.cfg.GrantBatch,
-		Requests: r.requests, Access: r.guard, Stray: r.strays.Consider, Rejected: r.cfg.Rejected}
+		Requests: r.requests, Access: r.guard, Stray: r.strays.Inherit, Rejected: r.cfg.Rejected}
 }
 
 // InoEnd is the number below which inode numbers may have been given out.

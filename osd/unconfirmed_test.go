@@ -147,7 +147,7 @@ func TestANewerCopyIsKeptAlthoughItIsIncomplete(t *testing.T) {
 	}
 }
 
-func TestOnlyALaterLeaverAnswersForAnEarlierOne(t *testing.T) {
+func TestAFormerMemberAnswersOnlyForItself(t *testing.T) {
 	for name, c := range map[string]struct {
 		returns    wire.OSDID
 		asLearner  bool
@@ -155,8 +155,8 @@ func TestOnlyALaterLeaverAnswersForAnEarlierOne(t *testing.T) {
 		want       []wire.OSDID
 	}{
 		"the first to leave":        {returns: 1, asLearner: true, want: []wire.OSDID{1}},
-		"the last to leave":         {returns: 2, asLearner: true, want: []wire.OSDID{1, 2}},
-		"the last, outside the PG":  {returns: 2, want: []wire.OSDID{1, 2}},
+		"the last to leave":         {returns: 2, asLearner: true, want: []wire.OSDID{2}},
+		"the last, outside the PG":  {returns: 2, want: []wire.OSDID{2}},
 		"the last, with only parts": {returns: 2, incomplete: true, want: []wire.OSDID{2}},
 	} {
 		t.Run(name, func(t *testing.T) {

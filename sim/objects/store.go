@@ -28,6 +28,7 @@ type Object struct {
 
 const (
 	eNOENT = 2
+	eEXIST = 17
 	eRANGE = 34
 )
 
@@ -40,6 +41,10 @@ func (s Store) Apply(id wire.ObjectID, ops []wire.ObjOp) (errno uint32, res []wi
 	o := s[id]
 	for i := range ops {
 		op := &ops[i]
+		if o != nil && op.Kind == wire.ObjCreate && op.Excl {
+			res[i].Errno = eEXIST
+			return eEXIST, res, nil
+		}
 		if o == nil {
 			if !makes(op.Kind) {
 				res[i].Errno = eNOENT

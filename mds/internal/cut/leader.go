@@ -50,6 +50,14 @@ func (l *Leader) Inactive() string {
 	return ""
 }
 
+// Obstacle says why no cut can begin, or returns "". An older table would give out the ids of snapshots again.
+func (l *Leader) Obstacle() string {
+	if osd, unconfirmed := l.Own.Env.AwaitedOSD(); unconfirmed {
+		return fmt.Sprintf("osd.%d may have newer metadata (PG_UNCONFIRMED)", osd)
+	}
+	return l.Inactive()
+}
+
 // Commit stores a change, and gives the active ranks a moment to learn it.
 func (l *Leader) Commit(c snaptable.Change, done func()) {
 	ranks := slices.DeleteFunc(Ranks(l.Own.Env), func(n wire.Rank) bool { return n != 0 && !l.Own.Env.PeerActive(n) })

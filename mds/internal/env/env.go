@@ -41,6 +41,8 @@ type Env struct {
 	State      clustermap.RankState
 	FSMap      *clustermap.FSMap  // nil until the first one arrives
 	OSDMap     *clustermap.OSDMap // likewise
+	awaited    wire.OSDID         // see AwaitedOSD
+	anyAwaited bool
 	Timers     timer.Queue
 	Counts     Counts
 	Damage     damage.Ledger

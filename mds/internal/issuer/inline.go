@@ -94,8 +94,11 @@ func (c *Caps) startMove(in *cache.Inode) {
 	data := in.Rec.Inline()
 	in.Rec.Reach = uint64(len(data))
 	obj := wire.DataObject(in.Rec.Layout().Pool, in.Ino(), 0)
-	write := wire.ObjOp{Kind: wire.ObjWriteFull, Len: uint64(len(data)), DataLen: uint32(len(data)), Data: data}
-	c.Store.Do(c.Updates.SubmitInode(in), obj, []wire.ObjOp{write}, func(e uint32, _ []wire.ObjResult) {
+	ops := []wire.ObjOp{{Kind: wire.ObjWriteFull, Len: uint64(len(data)), DataLen: uint32(len(data)), Data: data}}
+	if _, unconfirmed := c.Env.AwaitedOSD(); unconfirmed { // the file may have grown out of this inode long ago
+		ops = slices.Insert(ops, 0, wire.ObjOp{Kind: wire.ObjCreate, Excl: true})
+	}
+	c.Store.Do(c.Updates.SubmitInode(in), obj, ops, func(e uint32, _ []wire.ObjResult) {
 		key := damage.Key{Ino: in.Ino(), Part: damage.Data}
 		if e != 0 {
 			c.Env.Damaged(key, fmt.Errorf("write %v for the inline data of %v: errno %d", obj, in, e), func() { c.startMove(in) })

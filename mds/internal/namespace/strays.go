@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -19,11 +20,13 @@ type Strays struct {
 	Holds    *holds.Holds
 	tree     *Tree
 	sessions *sessions.Table
+	// doubtful were strays when the rank started on metadata that may be older. The newer copy may have linked them.
+	doubtful map[wire.Ino]*cache.Inode
 }
 
 // NewStrays returns an empty queue.
 func NewStrays(tree *Tree, table *sessions.Table, data purge.IO) *Strays {
-	s := &Strays{tree: tree, sessions: table}
+	s := &Strays{tree: tree, sessions: table, doubtful: map[wire.Ino]*cache.Inode{}}
 	s.Queue = purge.NewQueue(data, s)
 	return s
 }
@@ -32,6 +35,26 @@ func NewStrays(tree *Tree, table *sessions.Table, data purge.IO) *Strays {
 func (s *Strays) Consider(in *cache.Inode) {
 	if in.IsStray() && !in.Purging && !in.Dropped() && !in.IsStub() {
 		s.Queue.Consider(in)
+	}
+}
+
+// Inherit is Consider for a stray that an earlier holder of the rank has left.
+func (s *Strays) Inherit(in *cache.Inode) {
+	if _, unconfirmed := s.tree.Env.AwaitedOSD(); unconfirmed {
+		s.doubtful[in.Ino()] = in
+	}
+	s.Consider(in)
+}
+
+// MapChanged purges the inherited strays once the metadata is confirmed.
+func (s *Strays) MapChanged() {
+	if _, unconfirmed := s.tree.Env.AwaitedOSD(); unconfirmed {
+		return
+	}
+	for _, ino := range slices.Sorted(maps.Keys(s.doubtful)) {
+		in := s.doubtful[ino]
+		delete(s.doubtful, ino)
+		s.Consider(in)
 	}
 }
 
@@ -54,7 +77,7 @@ func (s *Strays) Extent(in *cache.Inode) uint64 {
 
 func (s *Strays) Unused(in *cache.Inode) bool {
 	return !in.Dropped() && !in.Purging && in.IsStray() && in.Pins() == 0 && !in.Held() && !in.Busy() &&
-		!s.sessions.Absences.Keeps(in) && !in.Rec.Moving()
+		!s.sessions.Absences.Keeps(in) && !in.Rec.Moving() && s.doubtful[in.Ino()] == nil
 }
 
 func (s *Strays) Claim(in *cache.Inode) uint64 {

@@ -230,15 +230,15 @@ func (m *Manager) takeSnapshots(next func()) {
 	var batch []*creation
 	var groups [][]wire.Snapshot
 	var rows []wire.Snapshot
-	inactive, tries := m.Leader.Inactive(), 0
+	obstacle, tries := m.Leader.Obstacle(), 0
 	for _, c := range m.nextCreations() {
-		c.reason = cmp.Or(inactive, c.reason)
+		c.reason = cmp.Or(obstacle, c.reason)
 		if row := &c.rows[0]; row.Nonce == 0 {
 			row.Name = m.scheduledName(row.Root)
 		}
 		if o, final := m.verdict(c, rows); final {
 			c.done(o)
-		} else if inactive != "" || slices.ContainsFunc(rows, c.collides) {
+		} else if obstacle != "" || slices.ContainsFunc(rows, c.collides) {
 			m.creations = append(m.creations, c)
 		} else {
 			batch, groups = append(batch, c), append(groups, c.rows)

@@ -32,8 +32,8 @@ func (m *Manager) Register(p *request.Pipeline) {
 func (m *Manager) Blockers(q *request.Request) []waits.Blocker {
 	if q.Reason != waitTable {
 		return nil
-	} else if inactive := m.Leader.Inactive(); inactive != "" {
-		return waits.Rank(0, "to take a snapshot, for which %s", inactive)
+	} else if obstacle := m.Leader.Obstacle(); obstacle != "" {
+		return waits.Rank(0, "to take a snapshot, for which %s", obstacle)
 	}
 	return m.Leader.Blockers()
 }

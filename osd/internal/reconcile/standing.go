@@ -82,8 +82,10 @@ func (s *Standing) Forgot() {
 
 // compare takes the end of another member's log, and what that member knows to be committed.
 func (s *Standing) compare(last, committed wire.Version) {
+	// After a revival, an image of the rejected copy has entries that the chosen one has never had.
+	rejected := s.env.Map.HadLoss(s.set.PG) && committed.Interval < s.log.Last().Interval
 	switch {
-	case s.compares && s.log.Lacks(committed):
+	case s.compares && s.log.Lacks(committed) && !rejected:
 		s.Forgot()
 	case !s.forgotten && !s.log.Last().Less(last):
 		s.current = true

@@ -6,7 +6,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // If all members of a PG have restarted, all their disks may be older. Before the primary serves, it has the
@@ -78,19 +77,12 @@ func (s *Standing) skipped(c Copy) bool {
 	return slices.ContainsFunc(s.awaited(), func(f clustermap.Former) bool { return f.Skipped(c.Committed) })
 }
 
-// confirmWith proposes to stop waiting for an OSD whose copy is not newer. A whole copy also answers
-// for the members that had left before it. An empty one may have been deleted.
+// confirmWith proposes to stop waiting for an OSD whose copy is not newer. That says nothing about the other
+// former members, since this OSD's disk may be older too.
 func (s *Standing) confirmWith(c Copy) {
-	proves := c.Whole && c.Committed != wire.Version{}
 	awaited := s.awaited()
 	i := slices.IndexFunc(awaited, func(f clustermap.Former) bool { return f.Member.ID == c.On })
-	compared := []clustermap.Member{awaited[i].Member}
-	for _, f := range awaited[:i] {
-		if proves && f.Since == awaited[i].Since && !s.isNewer(f.Member.ID) {
-			compared = append(compared, f.Member)
-		}
-	}
-	s.set.ProposeCompared(compared)
+	s.set.ProposeCompared([]clustermap.Member{awaited[i].Member})
 }
 
 // MayFill reports whether this primary may have a learner's copy overwritten.
