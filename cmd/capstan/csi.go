@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
+	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -67,6 +69,8 @@ func csiCmd() *cobra.Command {
 func kubeCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "kube", Short: "Helpers of the Helm chart", Hidden: true}
 	cmd.AddCommand(kubeServerCmd(), kubeReadyCmd(), kubeUpgradeCmd(),
+		&cobra.Command{Use: "uninstall SELECTOR", Short: "Delete the servers' StatefulSets", Args: cobra.ExactArgs(1),
+			RunE: func(cmd *cobra.Command, args []string) error { return serverpod.Uninstall(cmd.Context(), args[0]) }},
 		&cobra.Command{Use: "probe ENDPOINT", Short: "Check that a CSI driver answers", Args: cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error { return csi.Probe(cmd.Context(), args[0]) }},
 		&cobra.Command{Use: "link TARGET NAME", Short: "Make a symbolic link, unless it exists", Args: cobra.ExactArgs(2),
@@ -107,6 +111,11 @@ func kubeUpgradeCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "upgrade NODE...", Short: "Check and prepare an upgrade of the chart", Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, nodes []string) error {
 			u.Nodes = nodes
+			if text, set := os.LookupEnv("CHART_REVISION"); set {
+				if err := json.Unmarshal([]byte(text), &u.Revision); err != nil {
+					return fmt.Errorf("CHART_REVISION: %w", err)
+				}
+			}
 			return u.Prepare(cmd.Context())
 		}}
 	cmd.Flags().StringVar(&u.Secret, "secret", "", "`name` of the Secret with the admin configuration")

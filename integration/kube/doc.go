@@ -3,7 +3,8 @@
 //
 // It starts a control plane and the nodes with kubelet and containerd, and installs the chart with
 // three servers and with a cluster outside. Halfway it encrypts the servers, which also replaces
-// the CA.
+// the CA. Further clusters upgrade from released charts, and change the nodes in safe and in unsafe
+// ways. As on GKE, the API server admits the system priority classes only where a quota covers them.
 //
 // It needs root, PostgreSQL, apt-get and micromamba, and unpacks its programs in the cache. The
 // first run also compiles the sidecars, which takes about nine CPU minutes. Everything runs in

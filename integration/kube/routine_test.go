@@ -83,13 +83,24 @@ func keeper() string {
 	return strings.Replace(pod{name: "keeper", node: "node1", claim: "kept"}.manifest(), "Never", "Always", 1)
 }
 
-func installReleased(c cluster) {
-	c.sh("helm install capstan ./released-chart -n capstan --create-namespace --wait " + routineFlags +
-		withNodes("node1", "node2", "node3") + `--set 'controller.nodeSelector.kubernetes\.io/hostname=node1'`)
-	c.create(claim("shared", "capstan", "ReadWriteMany"), claim("kept", "capstan", "ReadWriteOnce"), keeper(),
+// installVersion installs a released chart, with the quota that it lacks, and starts the pods of underLoad.
+func (c cluster) installVersion(version string, nodes ...string) {
+	c.Helper()
+	c.create(`{apiVersion: v1, kind: Namespace, metadata: {name: capstan}}`,
+		`{apiVersion: v1, kind: ResourceQuota, metadata: {name: own, namespace: capstan}, spec: {hard: {pods: 99},
+  scopeSelector: {matchExpressions: [{scopeName: PriorityClass, operator: Exists}]}}}`)
+	c.sh("helm install capstan ./chart-" + version + " -n capstan --wait " + routineFlags +
+		withNodes(nodes...) + `--set 'controller.nodeSelector.kubernetes\.io/hostname=node1'`)
+	c.create(claim("shared", "capstan", "ReadWriteMany"),
 		pod{name: "b", node: "node1", claim: "shared", user: 1}.manifest(),
 		pod{name: "logger", node: "node1", claim: "shared", subPath: "sub", args: "hold, /data"}.manifest())
-	c.awaitPods("b logger keeper")
+	c.awaitPods("b logger")
+}
+
+func installReleased(c cluster) {
+	c.installVersion("0.5.0", "node1", "node2", "node3")
+	c.create(claim("kept", "capstan", "ReadWriteOnce"), keeper())
+	c.awaitPods("keeper")
 	c.sh(inPod("keeper", "echo precious | dd conv=fsync of=/data/note"))
 	c.awaitHealthy()
 }
@@ -144,7 +155,7 @@ func (c cluster) removeServer(gone string, rest ...string) {
 }
 
 func removeNode(c cluster) {
-	c.fails("cannot leave servers.nodes now", helmUpgrade+withNodes("node1", "node4")+">&2")
+	c.fails("cannot stop now", helmUpgrade+withNodes("node1", "node4")+">&2")
 	c.sh(helmUpgrade + withNodes("node1", "node3", "node4"))
 	c.removeServer("node2", "node1", "node3", "node4")
 }

@@ -57,6 +57,10 @@ image:
 driverName: csi.capstan-fs.github.io
 logLevel: info
 
+# Adds a ResourceQuota for the system priority classes that the pods use. Without such a quota, GKE
+# creates those pods only in kube-system.
+priorityQuota: true
+
 # The SELinux type of the server and node pods, which use directories of their nodes. Nodes without
 # SELinux ignore it. Bottlerocket calls this type super_t.
 seLinuxType: spc_t

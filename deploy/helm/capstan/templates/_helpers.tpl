@@ -41,6 +41,11 @@ app.kubernetes.io/name=capstan,app.kubernetes.io/instance={{ .Release.Name }},ap
 {{- else }}{{ $name }}{{ end }}
 {{- end }}
 
+{{/* Not empty if the hooks delete the servers' StatefulSets, and Helm does not. Images of version 0.6 cannot. */}}
+{{- define "capstan.hooksRemoveServers" -}}
+{{- if not (regexMatch "^v?0\\.[1-6]\\.[0-9]+" (toString (.Values.image.tag | default .Chart.AppVersion))) }}yes{{ end }}
+{{- end }}
+
 {{/* The directory of the node through which a server sees a disk. It lies above the disk's mount point if
 it can, so that a pod starts without a dead disk, and sees a new one. */}}
 {{- define "capstan.diskParent" -}}

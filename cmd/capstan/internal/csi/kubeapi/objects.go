@@ -98,6 +98,20 @@ func (c *Client) StatefulSet(ctx context.Context, name string) (StatefulSet, err
 	return get[StatefulSet](ctx, c, c.apps("statefulsets/"+name))
 }
 
+// StatefulSets lists those with the given labels.
+func (c *Client) StatefulSets(ctx context.Context, labels string) ([]StatefulSet, error) {
+	list, err := get[struct {
+		Items []StatefulSet `json:"items"`
+	}](ctx, c, c.apps("statefulsets?"+url.Values{"labelSelector": {labels}}.Encode()))
+	return list.Items, err
+}
+
+// DeleteStatefulSet deletes a StatefulSet, whose pods then stop.
+func (c *Client) DeleteStatefulSet(ctx context.Context, name string) error {
+	_, err := c.request(ctx, http.MethodDelete, c.apps("statefulsets/"+name+"?propagationPolicy=Background"), nil)
+	return err
+}
+
 // OrphanPods deletes a StatefulSet, and leaves its pods running.
 func (c *Client) OrphanPods(ctx context.Context, statefulSet string) error {
 	_, err := c.request(ctx, http.MethodDelete, c.apps("statefulsets/"+statefulSet+"?propagationPolicy=Orphan"), nil)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/kubeapi"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/mon"
 )
 
 // The entries of the Secret. The chart writes the two lists, with a node on each line.
@@ -104,6 +105,16 @@ func (b board) serverOf(node string) string {
 		return name
 	}
 	return node
+}
+
+// members lists the servers of the cluster that are on the given nodes.
+func (b board) members(cluster []mon.ServerRow, nodes []string) (names []string) {
+	for _, row := range cluster {
+		if slices.ContainsFunc(nodes, func(node string) bool { return b.serverOf(node) == row.Name }) {
+			names = append(names, row.Name)
+		}
+	}
+	return names
 }
 
 // servers lists those that have a pod.

@@ -8,7 +8,8 @@
 //	adminkey.go keep the configuration in the Secret valid
 //	ready.go    be ready only while a drain would do no harm
 //	rollout.go  replace outdated pods, by evictions that obey the disruption budget
-//	upgrade.go  the checks before `helm upgrade`
+//	change.go   what a revision of the chart would do to the servers
+//	upgrade.go  the chart's hooks, which check such a change and delete the servers that leave
 //
 // What failures do to these automatic actions:
 //
@@ -19,5 +20,7 @@
 //     directory appears again, its key is refused.
 //   - A pod dies during a rollout, or the API is away. Nothing is remembered: each pod compares itself with its
 //     StatefulSet again, and the budget admits one eviction at a time.
+//   - Helm fails after the hook has deleted a server. The cluster could spare that server, whose disks stay. The
+//     next hook compares its revision with the pods again, and a revision that lists the node brings it back.
 //   - A report has a wrong address. It only adds one to try, and TLS decides who answers there.
 package serverpod

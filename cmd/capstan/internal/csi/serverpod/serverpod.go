@@ -63,7 +63,7 @@ func Serve(ctx context.Context, o Options) error {
 	}
 	s := &server{Options: o, api: api, state: stateFile{path: o.StateFile}}
 	if o.Selector != "" {
-		go rollout{api, o.Selector, o.Name, o.Log}.run(ctx)
+		go rollout{api: api, selector: o.Selector, secret: o.Secret, node: o.Name, confPath: o.ConfPath(), log: o.Log}.run(ctx)
 	}
 	for waits := errors.New("the server is starting"); ; {
 		if err := s.state.write(podState{Waits: waits.Error()}); err != nil {
