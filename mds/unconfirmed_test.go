@@ -2,6 +2,7 @@ package mds
 
 import (
 	"bytes"
+	"syscall"
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -25,7 +26,7 @@ func putFirstObject(w *capWorld, ino wire.Ino, data []byte) {
 func TestInlineDataOfOlderMetadataReplacesNoObject(t *testing.T) {
 	w := newCapWorld(t)
 	creator, ino := createInline(w)
-	newer := []byte("what the file has grown to")
+	newer := []byte("newer")
 	putFirstObject(w, ino, newer)
 	awaitOSD(w, true)
 	creator.request(wire.Request{Op: wire.OpOpen, Ino: ino, Want: wW})
@@ -67,4 +68,15 @@ func TestStraysOfOlderMetadataWaitForItsConfirmation(t *testing.T) {
 	if firstObject(w, ino) != nil {
 		t.Error("the stray stays after the confirmation")
 	}
+}
+
+func TestAFileThatHasOutgrownOlderMetadataIsNotOpenedForWriting(t *testing.T) {
+	w := newCapWorld(t)
+	creator, ino := createInline(w)
+	putFirstObject(w, ino, []byte(inlineText+", and what was appended"))
+	awaitOSD(w, true)
+	if reply := creator.call(wire.Request{Op: wire.OpOpen, Ino: ino, Want: wW}); reply.Errno != uint32(syscall.EIO) {
+		t.Errorf("an open for writing: errno %d", reply.Errno)
+	}
+	creator.openFile(ino, wR)
 }

@@ -57,7 +57,11 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 		return s.refuseOlder(q, q.In, errno.EOPNOTSUPP)
 	case !q.Replayed && q.Want.Has(caps.FileWr) && s.Caps.Barred(q.Session, q.In):
 		return s.refuseOlder(q, q.In, errno.EROFS)
-	case q.Replayed || s.Caps.MayOpen(q.In, q.Session, q.Want, neededBy(q)): // a replay gets no caps
+	}
+	if e := s.refuseOutgrown(q); e != errno.OK {
+		return e
+	}
+	if q.Replayed || s.Caps.MayOpen(q.In, q.Session, q.Want, neededBy(q)) { // a replay gets no caps
 		return errno.OK
 	}
 	s.Caps.AwaitOpen(q.In, q.Session, q.Waker())
