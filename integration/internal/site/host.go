@@ -147,10 +147,13 @@ func (c *Client) Unmount() {
 	c.t.Helper()
 	testkit.Await(c.t, "an unmount", func() error {
 		err := Shell(c.Node, "capstan umount $PWD/mnt")
-		if err != nil && Shell(c.Node, mounted) != nil {
+		if err == nil || Shell(c.Node, mounted) == nil {
+			return err
+		}
+		if !strings.Contains(err.Error(), "its process has ended") { // as after a fault that kills it
 			c.t.Fatal(err)
 		}
-		return err
+		return nil
 	})
 	c.AwaitEnd(AnyProcess)
 }

@@ -95,10 +95,10 @@ func cutUnquoted(text string) (piece, rest string) {
 	var b strings.Builder
 	kept := 0 // without the blanks at the end
 	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\n':
+		switch c := text[i]; c {
+		case '\n':
 			return b.String()[:kept], text[i+1:]
-		case c == '\\':
+		case '\\':
 			if i++; i < len(text) && text[i] != '\n' {
 				b.WriteByte(text[i])
 			}
