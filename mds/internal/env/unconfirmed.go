@@ -2,8 +2,8 @@ package env
 
 import "github.com/capstan-fs/capstan/wire"
 
-// AwaitedOSD names an OSD that may have newer metadata than the rank has read (docs/internals/replication.md,
-// R13). The rank must then spare the objects that only the newer metadata knows.
+// AwaitedOSD names an OSD that may have newer metadata than the rank has read (docs/internals/replication.md).
+// The rank must then spare the objects that only the newer metadata knows.
 func (e *Env) AwaitedOSD() (wire.OSDID, bool) { return e.awaited, e.anyAwaited }
 
 // FindAwaitedOSD follows each change of the OSDMap.

@@ -16,7 +16,7 @@ type growthCheck struct {
 }
 
 // refuseOutgrown keeps writers from a file whose data goes beyond its size. While the metadata is unconfirmed,
-// that shows an older inode, and an append would overwrite synced data (docs/internals/replication.md, R13).
+// that shows an older inode, and an append would overwrite synced data (docs/internals/replication.md).
 func (s *Server) refuseOutgrown(q *request.Request) errno.Code {
 	osd, unconfirmed := s.Env.AwaitedOSD()
 	in := q.In
