@@ -46,8 +46,11 @@ var slips = map[string][]slip{
 		warned(". --unused 3m --apply", "means minutes"),
 		refused(". --unused 1ms --exclude job f --apply", `"f" is unexpected`),
 		refused(". --unused 1ms --apply --exclude --empty-dirs", "--exclude lacks its value"),
-		refused("--direct /scratch --unused 1ms --apply --exclude /mnt/a/scratch/ann", `leave out the mountpoint "/mnt/a"`),
-		refused("--direct / --unused 1ms --apply --exclude $M/home", "leave out the mountpoint"),
+		refused("--direct /scratch --unused 1ms --apply --exclude /var/a/scratch", `leave out the mountpoint "/var/a"`),
+		refused("--direct /bob --unused 1ms --apply --exclude '/lustre/b*/f'", `leave out the mountpoint "/lustre"`),
+		warned("--direct /scratch --unused 1ms --exclude /gone/scratch/", "matched nothing"),
+		warned("--direct /scratch --unused 1ms -q && cd / && capstan purge --direct bob --unused 1ms --apply --exclude /bob/f", "excluded 1"),
+		refused(". --unused 1ms --apply --conf ''", "--conf is empty"),
 		refused(". --unused 1ms --apply --on 7d", "--on only lists: leave out --apply"),
 		refused(". --unused 1ms --apply --record-every 7d", "needs --record"),
 		refused("--job $T/missing", "there is no"),
@@ -65,6 +68,9 @@ var slips = map[string][]slip{
 	"copy": {
 		refused("$T/empty . --delete --exclude --dry-run", "--exclude lacks its value"),
 		refused("$T/empty . --delete --dry-run true", `"true" is unexpected`),
+		refused("$T/empty . --delete --exclude -nq", "--exclude lacks its value"),
+		refused("$T/empty $M/.s3 --delete", "records"),
+		refused("$T/tree/volumes $M/volumes", "records"),
 		refused("$T/typo . --delete", "no such file"),
 	},
 	"mirror": {
@@ -214,10 +220,11 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 	s.must(`mkdir -p $M/scratch/ann/job $M/scratch/bob $M/bob $M/home $M/new $T/empty; cd $M; ln -s scratch/ann link
 		echo x | tee scratch/ann/f scratch/ann/job/f scratch/bob/f bob/f; truncate -s 5M home/big; chown 2001 home/big
 		mkdir home/.snap/s; capstan quota set home --user 2001 --bytes 1G; capstan quota set new --bytes 1G
-		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other; capstan sync .`)
+		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other
+		capstan s3 bucket add shown /new; capstan volume adopt adopted /bob; mkdir -p $T/tree/volumes/adopted; capstan sync .`)
 	s.await(`capstan quota report $M/home --all | grep '^2001 .* 5 MiB' && capstan volume info vol | grep '100 B'`)
 	const state = `cd $M; find . -type f ! -name '*.mirror-lock' -printf '%p %s\n' | sort; ls home/.snap; capstan quota export home; capstan pool ls
-		capstan auth ls; capstan rate ls; capstan volume ls; capstan config ls; capstan snap schedules; cksum <$CAPSTAN_CONF`
+		capstan auth ls; capstan rate ls; capstan volume ls; capstan s3 bucket ls; capstan config ls; capstan snap schedules; cksum <$CAPSTAN_CONF`
 	before := s.must(state)
 
 	for verb, trials := range slips {

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,6 +20,8 @@ type jobFlag struct {
 	cmd  *cobra.Command
 	spec jobfile.Spec
 	job  string
+	// leftOut is a flag that has no effect in the file, because the command line asks for a single action.
+	leftOut string
 }
 
 func addJobFlag(cmd *cobra.Command, spec jobfile.Spec) *jobFlag {
@@ -45,6 +49,9 @@ func (j *jobFlag) name() string {
 func (j *jobFlag) load() ([]string, error) {
 	_, path := j.spec.Locate(j.job)
 	job, err := j.spec.Read(path, os.Getenv)
+	if err == nil {
+		err = restartWith(job.Runtime)
+	}
 	for name, value := range job.Variables {
 		err = errors.Join(err, os.Setenv(name, value))
 	}
@@ -57,6 +64,22 @@ func (j *jobFlag) load() ([]string, error) {
 	return job.Args, nil
 }
 
+// restartWith runs this command anew if its environment lacks some of the variables.
+func restartWith(variables map[string]string) error {
+	maps.DeleteFunc(variables, func(name, value string) bool { return os.Getenv(name) == value })
+	if len(variables) == 0 {
+		return nil
+	}
+	self, err := os.Executable()
+	for name, value := range variables {
+		err = errors.Join(err, os.Setenv(name, value))
+	}
+	if err != nil {
+		return err
+	}
+	return syscall.Exec(self, os.Args, os.Environ())
+}
+
 func (j *jobFlag) setFlags(job jobfile.Job) error {
 	flags := j.cmd.Flags()
 	// Only the command line decides between a preview and a run.
@@ -66,6 +89,8 @@ func (j *jobFlag) setFlags(job jobfile.Job) error {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Name == "apply" || f.Name == "quiet" {
 			own.BoolP(f.Name, f.Shorthand, false, "")
+		} else if f.Name == j.leftOut {
+			own.String(f.Name, "", "")
 		} else if f.Name != "help" {
 			own.AddFlag(f)
 		}

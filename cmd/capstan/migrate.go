@@ -91,11 +91,8 @@ func (f *migrateFlags) run(cmd *cobra.Command, args []string) error {
 	if units.MayBeMonths(f.unused) {
 		warnf(cmd, "--unused %s means minutes, and not months", f.unused)
 	}
-	if f.migration.Exclude, err = scratch.Exclusions(args[0], f.patterns, f.patternFiles); err != nil {
-		return err
-	}
-	tree, err := treeAt(args[0], f.direct, scratch.OnMountOrFile)
-	if err != nil {
+	var tree scratch.Tree
+	if tree, f.migration.Exclude, err = treeAt(args[0], f.direct, scratch.OnMountOrFile, f.patterns, f.patternFiles); err != nil {
 		return err
 	}
 	env, err := f.conf.tool()

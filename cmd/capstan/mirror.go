@@ -28,7 +28,7 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 	cmd.AddCommand(mirrorPromoteCmd())
 	copierFlags(cmd, &m.Copier)
 	skipXattrFlag(cmd, &m.SkipXattrs)
-	cmd.Flags().IntVar(&m.Keep, "keep", 2, "snapshots to retain at DST")
+	cmd.Flags().IntVar(&m.Keep, "keep", 2, "snapshots to retain at DST, which remembers the number")
 	cmd.Flags().BoolVar(&m.Snapshots, "snapshots", false, "also copy the snapshots of SRC itself, and delete those copies with them")
 	cmd.Flags().BoolVar(&m.Overwrite, "overwrite", false, "accept a DST that is promoted or has other data, which stays in a snapshot")
 	every := cmd.Flags().Duration("every", 0, "keep running, and begin a round at this interval")
@@ -41,11 +41,15 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 		Flags: []jobfile.Flag{{Setting: "EVERY", Name: "every", Default: "5m"}}})
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if job.given() {
+			if out.statusOnly || m.Overwrite {
+				job.leftOut = "every"
+			}
 			if args, err = job.load(); err != nil {
 				return err
 			}
 		}
 		m.Source, m.Target = args[0], args[1]
+		m.KeepIsDefault = !cmd.Flags().Changed("keep")
 		switch {
 		case m.Keep < 1 || m.Keep > snapsync.MaxKeep:
 			return fmt.Errorf("--keep %d: give 1 to %d", m.Keep, snapsync.MaxKeep)

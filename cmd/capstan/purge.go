@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -13,7 +14,6 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/inspect"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/jobfile"
-	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/base/units"
 )
@@ -52,11 +52,8 @@ With --job it takes no PATH, and without --apply shows what the timer of that na
 					return fmt.Errorf("--on: %w", err)
 				}
 			}
-			if purge.Exclude, err = scratch.Exclusions(args[0], patterns, patternFiles); err != nil {
-				return err
-			}
-			tree, err := treeAt(args[0], isDirect, scratch.OnMount)
-			if err != nil {
+			var tree scratch.Tree
+			if tree, purge.Exclude, err = treeAt(args[0], isDirect, scratch.OnMount, patterns, patternFiles); err != nil {
 				return err
 			}
 			env, err := f.tool()
@@ -94,16 +91,18 @@ With --job it takes no PATH, and without --apply shows what the timer of that na
 	return timer.addTo(cmd)
 }
 
-// treeAt reads the path of a purge or a migration.
-func treeAt(path string, isDirect bool, onMount func(string) (scratch.Tree, error)) (scratch.Tree, error) {
-	if !isDirect {
-		return onMount(path)
+// treeAt reads the path and the exclusions of a purge or a migration.
+func treeAt(path string, isDirect bool, onMount func(string) (scratch.Tree, error),
+	patterns, files []string) (tree scratch.Tree, e scratch.Exemptions, err error) {
+	if isDirect {
+		e, err = scratch.DirectExclusions(path, patterns, files)
+		return scratch.Tree{Path: path}, e, cmp.Or(err, direct.CheckPath(path))
 	}
-	if err := direct.CheckPath(path); err != nil {
-		return scratch.Tree{}, err
+	if e, err = scratch.Exclusions(path, patterns, files); err != nil {
+		return tree, e, err
 	}
-	points, err := localmount.Mountpoints()
-	return scratch.Tree{Path: path, Mountpoints: points}, err
+	tree, err = onMount(path)
+	return tree, e, err
 }
 
 // purgeDay takes a date for its end, so that the list holds whenever the purge runs on that day.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -47,7 +48,9 @@ func checkSwallowed(cmd *cobra.Command) (err error) {
 		if long, isLong := strings.CutPrefix(name, "--"); isLong {
 			return flags.Lookup(long) != nil
 		}
-		return len(word) == len("-n") && word[0] == '-' && flags.ShorthandLookup(word[1:]) != nil
+		letters, isShort := strings.CutPrefix(word, "-")
+		isUnknown := func(c rune) bool { return c > unicode.MaxASCII || flags.ShorthandLookup(string(c)) == nil }
+		return isShort && letters != "" && !strings.ContainsFunc(letters, isUnknown)
 	}
 	flags.VisitAll(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
@@ -73,11 +76,31 @@ func checkEmpty(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// destroying has the last words of the verbs that delete or overwrite data.
+var destroying = strings.Fields("copy destroy drain give-up migrate mirror purge restore retire revive revoke rm rmtree undelete wipe")
+
+// checkEmptyFlags looks for a flag with an empty value, which most verbs take for its default.
+func checkEmptyFlags(cmd *cobra.Command) (err error) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		switch v, isSingle := f.Value.(*singleValue); {
+		case !isSingle || v.given == nil || *v.given != "":
+		case slices.Contains(destroying, cmd.Name()):
+			err = fmt.Errorf("--%s is empty", f.Name)
+		default:
+			warnf(cmd, "--%s is empty", f.Name)
+		}
+	})
+	return err
+}
+
 func checkSlips(cmd *cobra.Command, args []string) error {
 	if err := checkSwallowed(cmd); err != nil {
 		return err
 	}
 	if err := checkExclusive(cmd); err != nil {
+		return err
+	}
+	if err := checkEmptyFlags(cmd); err != nil {
 		return err
 	}
 	return checkEmpty(cmd, args)

@@ -62,6 +62,10 @@ func replaceSchedule(cmd *cobra.Command, dir string, want wire.SnapSchedule) err
 	if err != nil {
 		return err
 	}
+	earlier, err := snapsync.List(dir, "scheduled-")
+	if err != nil {
+		return err
+	}
 	if err := snapsync.SetSchedule(dir, want); err != nil {
 		return err
 	}
@@ -72,6 +76,8 @@ func replaceSchedule(cmd *cobra.Command, dir string, want wire.SnapSchedule) err
 		warnf(cmd, "removed the schedule --every %s %s; its snapshots stay", intervalText(old.EverySeconds), lost)
 	case lost != "":
 		warnf(cmd, "the new schedule no longer has %s; the cluster deletes the snapshots that it does not retain", lost)
+	case old.EverySeconds == 0 && len(earlier) > want.Retained():
+		warnf(cmd, "%s has %d snapshots of an earlier schedule; the cluster deletes those that the new one does not retain", dir, len(earlier))
 	}
 	return nil
 }

@@ -32,11 +32,20 @@ type Exemptions struct {
 }
 
 // Exclusions reads patterns from the command line, and from files with one on each line.
-func Exclusions(tree string, patterns, files []string) (e Exemptions, _ error) {
+func Exclusions(tree string, patterns, files []string) (Exemptions, error) {
 	absolute, err := filepath.Abs(tree)
 	if err != nil {
-		return e, err
+		return Exemptions{}, err
 	}
+	return readExclusions(tree, absolute, patterns, files)
+}
+
+// DirectExclusions is Exclusions for a tree whose path counts from the root of the file system.
+func DirectExclusions(tree string, patterns, files []string) (Exemptions, error) {
+	return readExclusions(tree, filepath.Clean("/"+tree), patterns, files)
+}
+
+func readExclusions(tree, absolute string, patterns, files []string) (e Exemptions, _ error) {
 	paths := treePaths{given: filepath.Clean(tree), absolute: absolute, resolved: absolute}
 	if resolved, err := filepath.EvalSymlinks(absolute); err == nil { // with --direct it need not exist here
 		paths.resolved = resolved

@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -13,19 +14,14 @@ func TestMonthsMatterOnlyBetweenADayAndThatManyMonths(t *testing.T) {
 	}
 }
 
-func TestMountpointsInPatterns(t *testing.T) {
-	for _, c := range []struct{ pattern, tree, want string }{
-		{"/mnt/a/scratch/*/envs", "/scratch", "/mnt/a"},
-		{"- /mnt/a/scratch", "scratch/", "/mnt/a"},
-		{"/lustre/*/envs", "/scratch", "/lustre"},
-		{"/lustre/home", "/", "/lustre"},
-		{"/scratch/ann/scratch/x", "/scratch", ""},
-		{"/ann/envs", "/scratch", ""},
-		{"/ann/envs", "/", ""},
-		{"ann/scratch/x", "/scratch", ""},
+func TestAFullPatternSplitsAfterItsLiteralNames(t *testing.T) {
+	for pattern, want := range map[string]string{
+		"- /mnt/a/s*/envs": "[[/mnt /a/s*/envs] [/mnt/a /s*/envs]]",
+		"/home/*/keep":     "[]",
+		"ann/scratch/x":    "[]",
 	} {
-		if got := mountpointIn(c.pattern, c.tree, []string{"/", "/scratch", "/lustre"}); got != c.want {
-			t.Errorf("%+v: %q", c, got)
+		if got := fmt.Sprint(splitsOf(pattern)); got != want {
+			t.Errorf("%s: %s, want %s", pattern, got, want)
 		}
 	}
 }

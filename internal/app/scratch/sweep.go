@@ -77,6 +77,7 @@ type sweep struct {
 	topIno   wire.Ino            // 0 until the run is known to be possible
 	volumes  map[wire.Ino]string // the read-only ones, by their directories
 	records  records
+	suspects []suspect
 	waiting  errgroup.Group
 
 	dirs, files, excluded, failures atomic.Uint64
@@ -103,7 +104,7 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 		if err != nil {
 			return fmt.Errorf("%s: %w", tree.Path, err)
 		}
-		if err := s.checkMountpoints(c, tree, ino); err != nil {
+		if err := s.findSuspects(c, tree, ino); err != nil {
 			return err
 		}
 		s.topIno = ino

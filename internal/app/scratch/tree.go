@@ -19,8 +19,6 @@ var errSymlink = errors.New("this command follows no symbolic link: give the pat
 // Tree names the directory to purge or migrate. With only Path set, that is a path in the file system.
 type Tree struct {
 	Path string
-	// Mountpoints are those of this host, if Path counts from the root of the file system.
-	Mountpoints []string
 
 	cluster string // of the mount that Path is on
 	ino     wire.Ino
@@ -34,7 +32,7 @@ func (t Tree) orFile(use func(Tree) error) error {
 	if !errors.Is(err, syscall.ENOTDIR) || name == "" || name == "." || name == ".." || t.cluster != "" {
 		return err
 	}
-	return use(Tree{Path: cmp.Or(dir, "."), Mountpoints: t.Mountpoints, only: name})
+	return use(Tree{Path: cmp.Or(dir, "."), only: name})
 }
 
 // OnMountOrFile is OnMount for a path that may also name a file.

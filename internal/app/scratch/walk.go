@@ -116,6 +116,10 @@ func (s *sweep) visit(ctx context.Context, dir *directory, entry treewalk.Entry)
 		s.excluded.Add(1)
 		return nil, nil
 	}
+	if err := s.checkSuspects(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path); err != nil {
+		s.stop(err)
+		return nil, nil
+	}
 	if isRecord, err := s.records.includes(ctx, dir.Ino, entry.Name, entry.Kind == syscall.S_IFDIR); isRecord || err != nil {
 		return nil, err
 	}

@@ -1,6 +1,6 @@
 // Package jobfile turns the file with the settings of a unit, such as /etc/default/capstan-purge.scratch, into a
-// command line. systemd reads the same file, but skips a line that it cannot parse, and keeps only the last of
-// repeated ones. A job that has lost its exclusions in that way would delete exempt files.
+// command line. systemd would skip a line that it cannot parse, keep only the last of repeated ones, and let the
+// file override a drop-in. A job that has lost its exclusions in that way would delete exempt files.
 package jobfile
 
 import (
@@ -50,6 +50,7 @@ type Job struct {
 	Flags     []string          // such as --unused=30d
 	Options   []string          // the words of the setting Options
 	Variables map[string]string // such as CAPSTAN_CONF
+	Runtime   map[string]string // such as GOMEMLIMIT, which a process reads only when it starts
 }
 
 func (s Spec) settings() []string {
@@ -92,7 +93,8 @@ func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) 
 	settings, problems := parse(text)
 	values, conflicts := s.merge(settings, getenv)
 	problems = append(problems, conflicts...)
-	job := Job{Variables: maps.Clone(values)}
+	job := Job{Variables: maps.Clone(values), Runtime: maps.Clone(values)}
+	maps.DeleteFunc(job.Runtime, func(name, _ string) bool { return !ofAnyProgram.MatchString(name) })
 	maps.DeleteFunc(job.Variables, func(name, _ string) bool { return !conf.IsVariable(name) })
 	need := func(name string) {
 		if values[name] == "" {
@@ -148,6 +150,9 @@ func (s Spec) checkLine(set setting, earlier map[string]setting) error {
 	known := s.settings()
 	if !slices.Contains(known, set.name) && !ofAnyProgram.MatchString(set.name) && !conf.IsVariable(set.name) {
 		return fmt.Errorf("%s is no setting of this file, which has %s", set.name, strings.Join(known, ", "))
+	}
+	if set.value == "" && slices.ContainsFunc(s.Flags, func(f Flag) bool { return f.Setting == set.name }) {
+		return fmt.Errorf("%s is empty", set.name)
 	}
 	if first, repeated := earlier[set.name]; repeated && first.value != set.value {
 		return fmt.Errorf("%s would replace the value from line %d: set it once", set.name, first.line)

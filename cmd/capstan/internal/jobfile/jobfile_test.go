@@ -23,6 +23,7 @@ func interpret(text string, environment map[string]string) string {
 func TestAFileReadsAsInSystemd(t *testing.T) {
 	for text, want := range map[string]string{
 		"# comment\r\n\n ; another\nDIR = /it's \nCAPSTAN_CONF=/c\nGOMEMLIMIT=1GiB": `["/it's"] [] []`,
+		"#CAPSTAN_OPTS=-a \\\n# -b\nDIR=/s":                                         `["/s"] [] []`,
 		"DIR=/s\nDIR=/s\nUNUSED='30d'":                                              `["/s"] ["--unused=30d"] []`,
 		"\ufeffDIR=/s\nexport CAPSTAN_OPTS=\"-a b\"":                                `["/s"] [] ["-a" "b"]`,
 		"DIR=/s\nCAPSTAN_OPTS=-a \\\n -b\n":                                         `["/s"] [] ["-a" "-b"]`,
@@ -37,6 +38,7 @@ func TestAFileReadsAsInSystemd(t *testing.T) {
 
 func TestEveryLineMustHaveItsEffect(t *testing.T) {
 	for text, want := range map[string]string{
+		"DIR=/s\nUNUSED=":                               "line 2: UNUSED is empty",
 		"UNUSED=30d":                                    "DIR is not set",
 		"CAPSTAN_OPTS=--empty-dirs\n--exclude a":        `line 2: "--exclude a" is no setting`,
 		"CAPSTAN_OPT=--exclude a":                       "CAPSTAN_OPT is no setting of this file, which has DIR, UNUSED, CAPSTAN_OPTS",

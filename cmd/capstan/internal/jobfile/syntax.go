@@ -41,7 +41,7 @@ func parse(text string) (settings []setting, problems []error) {
 		case line == "":
 		case line[0] != '#' && line[0] != ';':
 			err = fmt.Errorf("%.80q is no setting: write NAME=VALUE", line)
-		case strings.HasSuffix(line, `\`):
+		case strings.HasSuffix(line, `\`) && !isComment(rest):
 			err = errors.New("systemd may take the next line for a part of this comment: remove the backslash")
 		}
 		if err != nil {
@@ -51,6 +51,12 @@ func parse(text string) (settings []setting, problems []error) {
 		text = rest
 	}
 	return settings, problems
+}
+
+// isComment reports whether the first line of text is a comment or blank.
+func isComment(text string) bool {
+	text = strings.TrimLeft(text, blanks)
+	return text == "" || strings.IndexByte("#;\n", text[0]) >= 0
 }
 
 // cutValue returns the value at the start of text, and the lines after it. As in systemd, a quote counts only at

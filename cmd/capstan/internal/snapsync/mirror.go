@@ -27,6 +27,7 @@ type Mirror struct {
 	Copier
 	Source, Target string
 	Keep           int  // snapshots at the target
+	KeepIsDefault  bool // the number that an earlier round was given replaces Keep
 	Snapshots      bool // copy the source's own too
 	Overwrite      bool // accept a target that has other work
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
@@ -203,6 +204,10 @@ func (r *round) finish(next Snapshot) error {
 	if err := r.noteLacks(); err != nil {
 		return err
 	}
+	keep, err := r.retained()
+	if err != nil {
+		return err
+	}
 	name := mirrorname.Parse(next.Name)
 	name.Kind, name.Incomplete = mirrorname.Received, !r.doubts.IsEmpty()
 	if _, err := r.target.take(name.String()); err != nil {
@@ -214,5 +219,18 @@ func (r *round) finish(next Snapshot) error {
 		return err
 	}
 	sent := slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID == next.ID })
-	return errors.Join(r.target.remove(outdatedRounds(targets, r.pair, r.reverse, r.Keep)...), r.source.remove(sent...))
+	return errors.Join(r.target.remove(outdatedRounds(targets, r.pair, r.reverse, keep)...), r.source.remove(sent...))
+}
+
+// retained returns how many rounds the target keeps. A round by hand that lacks the service's --keep must not
+// delete those.
+func (r *round) retained() (int, error) {
+	if !r.KeepIsDefault {
+		return r.Keep, writeNote(r.target.node, keepNote, strconv.Itoa(r.Keep))
+	}
+	note, err := readNote(r.target.node, keepNote)
+	if keep, notNumber := strconv.Atoi(note); notNumber == nil && keep >= 1 {
+		return min(keep, MaxKeep), err
+	}
+	return r.Keep, err
 }

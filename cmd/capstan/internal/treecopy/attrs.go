@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/app/purgelog"
 )
 
 const (
@@ -35,7 +37,8 @@ func (r *run) xattrsOf(n *node) (map[string]string, error) {
 	}
 	xattrs := map[string]string{}
 	for _, name := range names {
-		if r.skips(name) || strings.HasPrefix(name, "ceph.") { // older CephFS clients list their virtual ones
+		// Older CephFS clients list their virtual ones, and the notice of a purge holds only for its directory.
+		if r.skips(name) || strings.HasPrefix(name, "ceph.") || strings.HasPrefix(name, purgelog.NoticePrefix) {
 			continue
 		}
 		if value, found, err := n.GetXattr(name); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -38,6 +39,13 @@ func (c *copier) visit(j *job, d *dir, e entry) (*dir, error) {
 	case c.excludes(d, e.Name, src.Kind() == unix.S_IFDIR):
 		src.Close()
 		return nil, nil
+	}
+	if keeps, err := c.keepsVolume(d, e.Name, src); keeps || err != nil {
+		src.Close()
+		if err == nil && c.Records == ReplaceRecords {
+			err = inDestination(ownrecords.ErrReserved)
+		}
+		return nil, err
 	}
 	if c.Pick != nil {
 		if skips, err := c.Pick.Skips(d.path(e.Name), src); skips || err != nil {

@@ -3,9 +3,11 @@ package treecopy
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -77,8 +79,8 @@ func (r Records) IsVolumeRecord(below string, mode, uid uint32) bool {
 
 // Keeps reports whether a copy with KeepRecords leaves a change out.
 func (r Records) Keeps(c snapdiff.Change) bool {
-	return r.InTree(c.Path) || r.InTree(c.From) ||
-		c.Kind == snapdiff.Removed && c.Old != nil && r.IsVolumeRecord(c.Path, c.Old.Mode, c.Old.Uid)
+	isVolume := func(st *syscall.Stat_t) bool { return st != nil && r.IsVolumeRecord(c.Path, st.Mode, st.Uid) }
+	return r.InTree(c.Path) || r.InTree(c.From) || isVolume(c.Old) || isVolume(c.New)
 }
 
 func inCluster(dir *node) bool {
@@ -107,6 +109,9 @@ func (r *run) findKeptRecords() (err error) {
 	if r.keptRecords, err = FindRecords(r.roots.dst); err != nil || r.Records == KeepRecords {
 		return inDestination(err)
 	}
+	if err := r.checkTreeOfDestination(); err != nil {
+		return err
+	}
 	var kept []string
 	for _, name := range r.keptRecords.trees {
 		st, err := statIfAny(r.roots.src, name)
@@ -123,4 +128,52 @@ func (r *run) findKeptRecords() (err error) {
 	}
 	r.keptRecords.trees = kept
 	return nil
+}
+
+// checkTreeOfDestination refuses a destination among the records, unless the source lies in a tree of that name.
+func (r *run) checkTreeOfDestination() error {
+	name, err := TreeAround(r.roots.dst)
+	if err != nil || name == "" {
+		return inDestination(err)
+	}
+	source, err := os.Readlink(r.roots.src.ProcPath())
+	if err == nil && !slices.Contains(strings.Split(source, "/"), name) {
+		return inDestination(ownrecords.ErrReserved)
+	}
+	return inSource(err)
+}
+
+// TreeAround names the tree of records in the root that a directory lies in, or returns "".
+func TreeAround(dir *nofollow.Node) (string, error) {
+	if !inCluster(dir) {
+		return "", nil
+	}
+	below := dir.Stat_t
+	for up := ".."; wire.Ino(below.Ino) != wire.RootIno; up += "/.." {
+		above, err := statIfAny(dir, up)
+		if err != nil || above.Dev != dir.Dev || above.Ino == below.Ino {
+			return "", err
+		}
+		for _, name := range ownrecords.Trees() {
+			if wire.Ino(above.Ino) != wire.RootIno {
+				break
+			}
+			st, err := statIfAny(dir, up+"/"+name)
+			if err != nil || st.Ino == below.Ino && ownrecords.IsTree(true, name, permissions(&st)) {
+				return name, err
+			}
+		}
+		below = above
+	}
+	return "", nil
+}
+
+// keepsVolume reports whether the destination has the link of an adopted volume under a name, and src is no such link.
+func (r *run) keepsVolume(d *dir, name string, src *node) (bool, error) {
+	if d.depth > 1 || d.dst == nil || path.Dir(d.path(name)) != r.keptRecords.volumes {
+		return false, nil
+	}
+	old, err := statIfAny(d.dst, name)
+	replaces := r.Records == ReplaceRecords && r.keptRecords.IsVolumeRecord(d.path(name), src.Mode, src.Uid)
+	return r.keptRecords.IsVolumeRecord(d.path(name), old.Mode, old.Uid) && !replaces, inDestination(err)
 }
