@@ -83,9 +83,10 @@ type progress struct {
 	// new as. Copies may be ahead of the log. An entry that a copy already contains then finds
 	// the object at its own version or at another, and a later entry settles it.
 	missing map[string]wire.Version
-	newest  wire.Version // the objects may contain entries up to here
-	askedAt int64        // when LearnReq, CopyNext or the last acknowledgement left
-	listing bool         // CopyNext is unanswered
+	deleted map[string]bool // whether the last entry of a missing object has removed it
+	newest  wire.Version    // the objects may contain entries up to here
+	askedAt int64           // when LearnReq, CopyNext or the last acknowledgement left
+	listing bool            // CopyNext is unanswered
 	partial *partial
 
 	renewAt  int64 // from then on, a LearnReq has a new nonce
@@ -263,6 +264,10 @@ func (l *Learner) canApply(c *object.Change) bool {
 
 func (l *Learner) markMissing(e *pglog.Entry, t *pglog.Txn) {
 	l.missing[e.Object] = e.Version
+	if l.deleted == nil {
+		l.deleted = map[string]bool{}
+	}
+	l.deleted[e.Object] = e.After == wire.Version{}
 	t.Meta = append(t.Meta, l.unfill()...)
 }
 
@@ -298,6 +303,7 @@ func (l *Learner) next() {
 	switch {
 	case len(l.missing) == 0:
 		clear(l.primaryOnly)
+		clear(l.deleted)
 	case !slices.ContainsFunc(l.suppliers, l.mayAsk):
 	case s.BelowMinSize(): // clients are waiting for this learner
 		l.order()

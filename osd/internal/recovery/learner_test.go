@@ -22,4 +22,8 @@ func TestObjectsInUseAreCopiedFirst(t *testing.T) {
 	if got := l.hottest(1000, all); len(got) != 101 || !slices.IsSorted(got[3:]) {
 		t.Errorf("%v", got)
 	}
+	l.deleted = map[string]bool{"o50": true}
+	if got := l.hottest(2, all); !slices.Equal(got, []string{"o50", "zz"}) {
+		t.Errorf("a deletion does not come first: %v", got)
+	}
 }

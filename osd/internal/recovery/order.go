@@ -184,10 +184,15 @@ func (l *Learner) rest(ns int64) {
 }
 
 // hottest returns the n eligible missing objects that were written last. They come first because
-// each further write to them cannot be applied.
+// each further write to them cannot be applied. Only deleted objects precede them, since a full disk has no room
+// for the others until those are gone.
 func (l *Learner) hottest(n int, eligible func(string) bool) []string {
 	order := func(a, b string) int {
 		switch va, vb := l.missing[a], l.missing[b]; {
+		case l.deleted[a] && !l.deleted[b]:
+			return -1
+		case l.deleted[b] && !l.deleted[a]:
+			return 1
 		case vb.Less(va):
 			return -1
 		case va.Less(vb):
