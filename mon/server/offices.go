@@ -39,6 +39,11 @@ func (l officeList) firstUnknownTo(other officeList) (_ wire.MonOffice, found bo
 	return l[shared], true
 }
 
+// overlaps reports whether both lists have some office.
+func (l officeList) overlaps(other officeList) bool {
+	return slices.ContainsFunc(l, func(own wire.MonOffice) bool { return slices.Contains(other, own) })
+}
+
 // contradicts reports whether another log, which ends with this index and term, is of another history.
 // An office that a list lacks proves nothing, since older releases keep none.
 func (l officeList) contradicts(other officeList, index, term uint64) bool {

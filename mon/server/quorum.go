@@ -221,6 +221,7 @@ func (d *Daemon) standing() *wire.MonStanding {
 	s.Made = s.Made || r.LastIndex() > 1
 	s.Index, s.Term = d.endOfLog()
 	s.Offices = d.offices.list()
+	s.HasOSDs = d.hasOSDs.Load()
 	members := d.Quorum()
 	s.Follows = d.followedVoter(members)
 	for _, m := range members {

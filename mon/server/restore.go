@@ -12,10 +12,13 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// leastRestoredIndex is more than any log reaches by counting, and is the time in September 2001.
+const leastRestoredIndex = 1e15
+
 // restoredIndex is the log index of a restored state. It is the time, to be above every index that a
 // host remembers of the old quorum. The host would otherwise take the restored monitor for an old image.
 // It is also far enough from an empty log that a joining monitor gets no vote before it has the snapshot.
-func restoredIndex() uint64 { return uint64(max(time.Now().UnixMicro(), 2*caughtUpLogs)) }
+func restoredIndex() uint64 { return uint64(max(time.Now().UnixMicro(), leastRestoredIndex)) }
 
 // Restore creates the store dir, in which the named monitor holds state and is the only voter. It
 // has a new identity, so that no survivor of the old quorum can take it for a member. The other

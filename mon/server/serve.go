@@ -58,6 +58,9 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			_ = c.Send(f.Tid, &wire.MonNotLeader{Leader: d.leaderAddr()})
 			continue
 		}
+		if _, boots := f.Msg.(*wire.OSDBoot); boots {
+			d.hasOSDs.Store(true)
+		}
 		cn := d.known(c)
 		if m, ok := f.Msg.(*wire.MonSubscribe); ok {
 			d.subscribe(cn, m, f.Tid)

@@ -161,6 +161,7 @@ type Daemon struct {
 	voters      votersRecord
 	offices     officeRecord
 	stale       atomic.Bool                       // another monitor has exposed the store as an old image
+	hasOSDs     atomic.Bool                       // see wire.MonStanding
 	firstServed atomic.Pointer[clustermap.OSDMap] // when it first took office; nil until then
 
 	events eventQueue

@@ -17,8 +17,8 @@ import (
 
 // A store from the time when its monitor was the only voter elects itself, whatever has happened since.
 // It is stale if several voters have committed more of the log than it had when it noted that it was
-// alone, or if a monitor without a vote has an entry that it lacks. Monitors tell each other in every hello
-// and its answer. docs/internals/replication.md has the rules.
+// alone, if a later sole voter runs the cluster, or if a monitor without a vote has an entry that it lacks.
+// Monitors tell each other in every hello and its answer. docs/internals/replication.md has the rules.
 
 const (
 	// callEvery is how often a monitor greets those that it misses.
@@ -39,11 +39,12 @@ type witnessed struct {
 	leads   bool
 	follows string // the only voter, if the witness has no vote
 	offices officeList
+	hasOSDs bool
 }
 
 func witnessedIn(addr string, s *wire.MonStanding) witnessed {
 	return witnessed{addr: addr, voters: s.Voters, members: s.Members, index: s.Index, term: s.Term,
-		leads: s.Leads, follows: s.Follows, offices: s.Offices}
+		leads: s.Leads, follows: s.Follows, offices: s.Offices, hasOSDs: s.HasOSDs}
 }
 
 // exposes reports whether w shows the monitor with this identity, record and end of log to be stale.
@@ -56,6 +57,16 @@ func (w witnessed) exposes(member string, own wire.MonVoters, last uint64) bool 
 		return len(w.members) >= 2 && w.index > last
 	}
 	return !w.voters.Sole && w.voters.Index > own.Index
+}
+
+// succeeds reports whether w has become the only voter later than the monitor with this record and these
+// offices. A restore that was only tried out has no OSDs. The indexes of two logs can be compared if
+// they have a common past, or after a restore.
+func (w witnessed) succeeds(own wire.MonVoters, offices officeList) bool {
+	if !own.Sole || !w.leads || !w.hasOSDs || w.voters == nil || w.voters.Index <= own.Index {
+		return false
+	}
+	return w.voters.Index >= leastRestoredIndex || offices.overlaps(w.offices)
 }
 
 // lacksEntryOf reports whether w follows this sole voter, and has an entry that this log lacks. A leader
@@ -85,7 +96,7 @@ func (d *Daemon) checkOwnStore(w witnessed) {
 	if own == nil || !d.soleIn(d.Quorum()) {
 		return
 	}
-	exposed := w.exposes(d.member, *own, d.raft.Load().LastIndex()) || d.lacksEntryOf(w)
+	exposed := w.exposes(d.member, *own, d.raft.Load().LastIndex()) || w.succeeds(*own, d.offices.list()) || d.lacksEntryOf(w)
 	if !exposed || d.stale.Swap(true) {
 		return
 	}
@@ -255,7 +266,7 @@ func (d *Daemon) callMissing() {
 		if d.followedVoter(d.Quorum()) != "" && time.Since(d.raft.Load().LastContact()) > callEvery {
 			d.loop(d.greetLeader) // it ends within askTimeout for each address
 		}
-		if !d.Leading() || votersIn(d.Quorum()) < 2 {
+		if !d.Leading() {
 			continue
 		}
 		state := d.fsm.now()

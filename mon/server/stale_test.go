@@ -287,6 +287,35 @@ func TestARestoredMonitorIsNotStale(t *testing.T) {
 	s.waitVoter("c")
 }
 
+// restoreSecond stops both monitors, and starts mon.b from a backup.
+func (s *site) restoreSecond() {
+	backup := s.up["a"].State()
+	s.stop("a")
+	s.stop("b")
+	s.wipe("b")
+	noError(s.t, server.Restore(filepath.Join(s.dir, "b"), "b", backup))
+	s.start("b")
+}
+
+func TestARestoredSoleVoterExposesTheEarlierOne(t *testing.T) {
+	for _, monitors := range []int{1, 2} {
+		s := newSiteOf(t, "a", "b")
+		s.restoreSecond()
+		boot(t, s.client(), 0)
+		s.putBack(monitors)
+		s.startKnowing("a", monitors)
+		s.wantExposed()
+	}
+}
+
+func TestARestoreWithoutOSDsDeposesNobody(t *testing.T) {
+	s := newSiteOf(t, "a", "b")
+	s.restoreSecond()
+	s.leader()
+	s.start("a") // it greets mon.b before it serves
+	testkit.Await(t, "mon.a serves", s.up["a"].Leading)
+}
+
 func TestAnImageOfOneOfThreeVotersKeepsItsStore(t *testing.T) {
 	s := newSite(t)
 	s.takeImage(4)
