@@ -14,18 +14,34 @@ import (
 // Monitors that have run on an old store have begun a second history of the maps, whose epochs may be the
 // higher ones. The OSDs that have refused it have the first history, and a restore continues that.
 
-// noteRefusers records the OSDs that a map names as refusing it.
-func (r *Recovery) noteRefusers(m *clustermap.OSDMap) {
-	for _, id := range m.Refusers() {
-		r.refusers[wire.Member{ID: id, UUID: m.OSDs[id].UUID}] = true
+// refusers returns the OSDs that still refuse the monitors' map. The copy of an OSD that has been down for
+// long may name a refusal that has ended since.
+func (r *Recovery) refusers() map[wire.Member]bool {
+	all := append([]mapfile.Copy{r.backup}, r.copies...)
+	found := map[wire.Member]bool{}
+	for _, c := range all {
+		for _, id := range c.OSD.Refusers() {
+			refuser := wire.Member{ID: id, UUID: c.OSD.OSDs[id].UUID}
+			ends := func(later mapfile.Copy) bool { return endsRefusal(later, c, refuser) }
+			found[refuser] = found[refuser] || !slices.ContainsFunc(all, ends)
+		}
 	}
+	return found
+}
+
+// endsRefusal reports whether later continues the history of earlier, and no longer has its refusal. The
+// refuser's own copy proves nothing: its history may only seem to continue the other.
+func endsRefusal(later, earlier mapfile.Copy, refuser wire.Member) bool {
+	return later.Owner != refuser && later.OSD.Epoch > earlier.OSD.Epoch && !later.OSD.OSDs[refuser.ID].RefusesMap &&
+		earlier.CheckSuccessor(later.OSD) == nil
 }
 
 // firstHistory returns the newest maps of the OSDs that have refused the monitors' map, if any have.
 // It passes over those that the operator leaves out.
 func (r *Recovery) firstHistory(without []string) (newest mapfile.Copy, found bool) {
+	refusers := r.refusers()
 	for _, c := range r.copies {
-		wanted := r.refusers[c.Owner] && !isNamed(fmt.Sprintf("osd.%d", c.Owner.ID), without)
+		wanted := refusers[c.Owner] && !isNamed(fmt.Sprintf("osd.%d", c.Owner.ID), without)
 		if wanted && (!found || c.OSD.Epoch > newest.OSD.Epoch) {
 			newest = c
 			found = true

@@ -58,3 +58,25 @@ func TestEveryOSDAcceptsARestoredMapWhicheverSideIsKept(t *testing.T) {
 		}
 	}
 }
+
+// osd.1 has been down since the refusal, and osd.0 since shortly after the restore that ended it.
+func TestARefusalThatHasEndedDecidesNoLaterRestore(t *testing.T) {
+	r, copies := afterEarlyImage(t)
+	s, err := r.State([]string{"osd.0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.OSD.OSDs[0] = clustermap.OSD{ID: 0, UUID: wire.UUID{1}}
+	copies[0].OSD = s.OSD
+	s.OSD = s.OSD.Next()
+	s.OSD.OSDs[2] = clustermap.OSD{ID: 2, UUID: wire.UUID{3}}
+	again := NewRecovery(s)
+	for _, c := range copies {
+		if err := again.Add(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if s, err = again.State([]string{"osd.2"}); err != nil || len(s.OSD.OSDs) != 3 {
+		t.Errorf("the second restore has the OSDs %v: %v", s.OSD.OSDIDs(), err)
+	}
+}

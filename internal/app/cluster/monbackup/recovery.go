@@ -22,15 +22,14 @@ type Recovery struct {
 	heard  map[wire.Member]bool
 	silent map[string]error // by OSD: why it has not answered
 
-	copies   []mapfile.Copy
-	refusers map[wire.Member]bool // see fork.go
+	backup mapfile.Copy // without an owner
+	copies []mapfile.Copy
 }
 
 // NewRecovery starts from a backup.
 func NewRecovery(backup mon.State) *Recovery {
-	r := &Recovery{state: backup, heard: map[wire.Member]bool{}, silent: map[string]error{}, refusers: map[wire.Member]bool{}}
-	r.noteRefusers(backup.OSD)
-	return r
+	return &Recovery{state: backup, heard: map[wire.Member]bool{}, silent: map[string]error{},
+		backup: mapfile.Copy{OSD: backup.OSD, FS: backup.FS}}
 }
 
 // Add takes in the copy of one OSD.
@@ -43,7 +42,6 @@ func (r *Recovery) Add(c mapfile.Copy) error {
 		c.OSD = r.state.OSD
 	}
 	r.copies = append(r.copies, c)
-	r.noteRefusers(c.OSD)
 	if supersedes(c.OSD, r.state.OSD, c.OSD.Epoch > r.state.OSD.Epoch, osdMapHides) {
 		r.state.OSD = c.OSD
 	}
