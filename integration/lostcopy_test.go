@@ -33,7 +33,7 @@ func TestLostCopyProtectsItsOriginalAcrossTakeovers(t *testing.T) {
 	check()
 	s.takeOver(t)
 	check()
-	daemon("exec 8>&- && echo again >state && sync state", "ok") // the close has told it
+	daemon("! echo more >&8 && exec 8>&- && echo again >state && sync state", "ok") // the write has told it
 	s.crash(t)
 	daemon("rm state", "ok")
 	shell("rm original", "Input/output error")

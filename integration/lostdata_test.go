@@ -190,8 +190,8 @@ func TestSyncFollowsALinkToAnotherMount(t *testing.T) {
 }
 
 func TestUnmountDoesNotVouchForACrashedMount(t *testing.T) {
-	c := harness.Up(t, harness.Args("--osds", "1"))
 	for options, want := range map[string]string{"rw": "its process has ended", "restart": "changes were lost"} {
+		c := harness.Up(t, harness.Args("--osds", "1")) // in a directory that another mount has used, the close would store the data
 		mnt := c.Mount("-o", options, "--dirty-expire", "1m")
 		must(t, os.WriteFile(mnt+"/"+options, []byte(strings.Repeat("x", 1<<16)), 0o644))
 		var status struct{ PID int }

@@ -214,6 +214,7 @@ func TestReturnDeletesNothingInADirectoryThatWasMoved(t *testing.T) {
 		o.delegate("e")
 		o.away.setCut(true)
 		o.must(errors.Join(o.away.remove("d/a"), o.away.remove("e/a")))
+		time.Sleep(time.Second)
 		o.must(errors.Join(o.peer.rename("d", "saved"), o.peer.sync()))
 		o.evict()
 		o.away.setCut(false)
@@ -221,5 +222,19 @@ func TestReturnDeletesNothingInADirectoryThatWasMoved(t *testing.T) {
 		o.must(o.away.sync())
 		o.peer.expect("saved/a", []byte("old"))
 		o.peer.expect("e/a", nil)
+	})
+}
+
+func TestReturnKeepsAMovedFileWhoseNameWasUsedAgain(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		o.away.setCut(true)
+		o.must(errors.Join(o.away.remove("d/a"), o.away.mkdir("d/a")))
+		time.Sleep(time.Second)
+		o.must(errors.Join(o.peer.rename("d", "saved"), o.peer.sync()))
+		o.evict()
+		o.away.setCut(false)
+		time.Sleep(10 * time.Second)
+		o.peer.expect("saved/a", []byte("old"))
 	})
 }

@@ -2,7 +2,9 @@ package holders
 
 import (
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -105,6 +107,11 @@ func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 	}
 	s.writable[pid] = files
 	return files
+}
+
+// SharesMemory reports whether a process has mapped some file of the mount for shared stores.
+func SharesMemory(pid uint32, dev uint64) bool {
+	return slices.Contains(slices.Collect(maps.Values(mappedFiles(pid, dev))), true)
 }
 
 // mappedFiles says of each file that a process has mapped whether it can store to the file.

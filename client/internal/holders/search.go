@@ -79,12 +79,21 @@ func (s *Search) otherHandles(state *mountstate.State, l *lostLock) map[uint32]i
 			others[s.pidOf(h.Opener)]++
 		}
 	}
-	for _, asker := range s.askers[l.Ino] { // a waiter's opener may have ended
-		if pid := s.pidOf(asker.Thread); asker.Flock && asker.Owner != l.owner.ID {
-			others[pid] = max(others[pid], 1)
-		}
+	for _, pid := range s.waiters(state, l) { // a waiter's opener may have ended
+		others[pid] = max(others[pid], 1)
 	}
 	return others
+}
+
+// waiters lists the processes that have asked for a flock through another handle of a lock's file.
+func (s *Search) waiters(state *mountstate.State, l *lostLock) (pids []uint32) {
+	s.readHandles(state)
+	for _, asker := range s.askers[l.Ino] {
+		if asker.Flock && asker.Owner != l.owner.ID {
+			pids = append(pids, s.pidOf(asker.Thread))
+		}
+	}
+	return pids
 }
 
 func (s *Search) readHandles(state *mountstate.State) {
@@ -104,6 +113,7 @@ func (s *Search) readHandles(state *mountstate.State) {
 // sharers returns the known sharers of a lock's open file, and those that the examined processes add.
 func (s *Search) sharers(state *mountstate.State, l *lostLock, known []author.Author) []author.Author {
 	found := evidence{others: s.otherHandles(state, l), witnesses: []uint32{s.processes.ProcessOf(l.Locker).Thread, s.pidOf(l.Opener)}}
+	found.waiters = s.waiters(state, l)
 	found.descriptions, found.exact = describe(s.byFile[l.Ino])
 	var all []author.Author
 	endedSessions := map[uint32]bool{}

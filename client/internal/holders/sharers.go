@@ -9,6 +9,7 @@ type evidence struct {
 	exact        bool           // no description is listed twice
 	witnesses    []uint32       // processes that have opened or locked the handle, or are known to share it
 	others       map[uint32]int // how many of the file's other handles each process has opened or locked
+	waiters      []uint32       // processes that have asked for a lock through another handle
 }
 
 // sharers returns the processes that may have the locked description.
@@ -23,9 +24,15 @@ func (e evidence) sharers() []uint32 {
 	// reader, or wait for the lock.
 	isOutsider := func(pid uint32) bool { return held[pid] <= e.others[pid] }
 	isWitness := func(pid uint32) bool { return slices.Contains(e.witnesses, pid) }
-	var possible, witnessed []uint32
+	// A witness may have passed on its other handles instead of the lock's, unless it waits through one.
+	isSurelyOutside := func(pid uint32) bool { return isOutsider(pid) && (!isWitness(pid) || slices.Contains(e.waiters, pid)) }
+	var possible, witnessed, doubtful []uint32
 	for _, d := range e.descriptions {
+		if slices.ContainsFunc(d, isSurelyOutside) {
+			continue
+		}
 		if slices.ContainsFunc(d, isOutsider) {
+			doubtful = append(doubtful, d...)
 			continue
 		}
 		possible = append(possible, d...)
@@ -36,6 +43,7 @@ func (e evidence) sharers() []uint32 {
 	if e.exact && len(witnessed) > 0 {
 		possible = witnessed
 	}
+	possible = append(possible, doubtful...)
 	slices.Sort(possible)
 	return slices.Compact(possible)
 }

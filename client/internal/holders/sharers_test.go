@@ -25,7 +25,9 @@ func TestWhoSharesTheLockedDescription(t *testing.T) {
 		"the holder also reads": {evidence{descriptions: []description{{shell, job}, {job}}, exact: true, others: map[uint32]int{job: 1}},
 			[]uint32{shell, job}},
 		"the opener has passed it on, and waits": {evidence{descriptions: []description{{shell}, {job}}, exact: true, witnesses: []uint32{shell},
-			others: map[uint32]int{shell: 1}}, []uint32{job}},
+			others: map[uint32]int{shell: 1}, waiters: []uint32{shell}}, []uint32{job}},
+		"the holder has passed on another handle": {evidence{descriptions: []description{{shell, job}, {job}}, exact: true,
+			witnesses: []uint32{shell}, others: map[uint32]int{shell: 1}}, []uint32{shell, job}},
 	} {
 		if got := c.sharers(); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)

@@ -17,6 +17,11 @@ type Errors struct {
 	last      error
 	locksLost uint64
 	dataLost  uint64 // like locksLost
+
+	// Indexed says that programs may keep an index of the lost data in shared memory, as SQLite does for its
+	// WAL. They would take what the file has instead for that data. So each fsync fails until all writers have
+	// closed the file, after which a database checks its log again.
+	Indexed bool
 }
 
 // Fail makes the open handles report a loss that the ledger has.

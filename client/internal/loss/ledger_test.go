@@ -204,6 +204,14 @@ func TestEachRunningSessionOfTheUserIsTold(t *testing.T) {
 		expectSync(t, "a job's first sync", l.Vouch(Asker{Author: job}, true), true)
 		expectSync(t, "its second", l.Vouch(Asker{Author: job}, true), false)
 	}
+	ofRoot := newLedger()
+	step, endStep = startSession(t)
+	loseData(ofRoot, 7, step)
+	endStep()
+	for _, job := range []author.Author{first, second} {
+		job.UID = 0
+		expectSync(t, "the first sync of root's job", ofRoot.Vouch(Asker{Author: job, Admin: true}, true), true)
+	}
 	later, endLater := startSession(t)
 	defer endLater()
 	expectSync(t, "a later job", l.Vouch(Asker{Author: later}, true), false)

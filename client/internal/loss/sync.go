@@ -52,7 +52,7 @@ func (r *record) failsSyncOf(a Asker) bool {
 	if !r.FailsSyncs || !r.concerns(a) || slices.Contains(r.acceptingUsers, a.User) {
 		return false
 	}
-	if r.isOwn(a.Author) && r.hasYetToTell(a.Session) {
+	if r.hasYetToTell(a.Session) {
 		return true
 	}
 	if r.By.UID == author.AnyUser && r.OfHost && len(r.toldUsers) < maxTold { // each user may be the author

@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 	"syscall"
 
@@ -33,7 +34,13 @@ func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockC
 	if err != nil {
 		return fileio.BlockCount{}, err
 	}
-	return n.Files.CountBlocks(o, in, forStat)
+	life := n.Files.Sessions.Life
+	count, err := n.Files.CountBlocks(o, in, forStat)
+	n.Files.Sessions.CheckFence(o, life, err)
+	if life != n.Files.Sessions.Life && !errors.Is(err, op.ErrInterrupted) { // an eviction has outdated the attributes too
+		return n.Stat(o, in, forStat)
+	}
+	return count, err
 }
 
 // Modes returns the attributes of a directory of which only mode and owner are sure to be current. It

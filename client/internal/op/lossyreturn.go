@@ -16,8 +16,9 @@ const (
 	heldUpFor   = int64(3 * time.Second)
 )
 
-// beforeRemoval lists the kernel's requests that may be the first of a removal.
-var beforeRemoval = []string{"LOOKUP", "GETATTR", "STATX", "GETXATTR", "OPENDIR", "READDIR", "READDIRPLUS", "UNLINK", "RENAME", "RENAME2"}
+// reportsLoss lists the kernel's requests that fail if their program has lost changes. Any other request may be
+// the first of a removal: GNU rm begins with statfs, and truncate with an open.
+var reportsLoss = []string{"WRITE", "FSYNC", "FSYNCDIR", "SYNCFS", "SETLK", "SETLKW"}
 
 // A lossyReturn is a reclaim that has lost something.
 type lossyReturn struct {
@@ -42,7 +43,7 @@ func (e *Env) Reclaimed(cuts author.Cuts, lostChanges bool) {
 	e.lossy.until = e.Now() + heldUpFor
 	e.lossy.threads = map[uint32]bool{}
 	for _, w := range e.Waits.All() {
-		if w.PID != 0 && time.Since(w.Since) >= heldUpAfter && slices.Contains(beforeRemoval, w.Op) {
+		if w.PID != 0 && time.Since(w.Since) >= heldUpAfter && !slices.Contains(reportsLoss, w.Op) {
 			e.lossy.threads[w.PID] = true
 		}
 	}

@@ -16,7 +16,7 @@ import (
 type strandedChange struct {
 	call   *request.Call
 	path   string
-	places []place         // of the directories above a deletion
+	places []place         // of the directories above a deletion or rename
 	inodes [4]*inode.Inode // as request.Call.Awaits, referenced
 	// acknowledged: a program has seen it succeed.
 	acknowledged bool
@@ -92,9 +92,7 @@ func (r *reclaim) saveAcknowledged(s *session.Session) {
 
 func (r *reclaim) strandChange(cl *request.Call, acknowledged bool) *strandedChange {
 	ch := &strandedChange{call: cl, inodes: cl.Awaits, path: r.Replies.PathOf(cl.Req), acknowledged: acknowledged}
-	if cl.Req.Op == wire.OpUnlink {
-		ch.places = r.placesAbove(cl.Req.Ino)
-	}
+	ch.places = r.placesOf(ch)
 	if ch.inodes[2] == nil {
 		ch.inodes[2] = r.Inodes.Get(cl.Req.GivenIno) // so that its cap keeps a file without a name
 	}

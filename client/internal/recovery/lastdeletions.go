@@ -47,7 +47,6 @@ func (r *reclaim) stillNames(o *op.Op, ch *strandedChange) bool {
 // finishDeletions follows all other steps. A refusal comes too late for a cut, so it withholds the deletion.
 func (r *reclaim) finishDeletions(o *op.Op, last *lastDeletions) {
 	r.spreadCuts()
-	stays := map[place]bool{}
 	for _, s := range last.waiting {
 		switch {
 		case r.over():
@@ -56,10 +55,6 @@ func (r *reclaim) finishDeletions(o *op.Op, last *lastDeletions) {
 			r.loseChange(s.change)
 		case r.firstLoss != 0 && s.change.call.Req.Op == wire.OpUnlink:
 			r.withhold(s.change)
-		case r.hasMoved(o, s.change, stays):
-			if !r.over() {
-				r.withhold(s.change)
-			}
 		case r.repeat(o, s.change) != nil && !r.over():
 			r.withhold(s.change)
 		}

@@ -46,7 +46,7 @@ func (r *reclaim) replay(o *op.Op) {
 	}
 	var due []*strandedFile
 	births := r.births()
-	last := newLastDeletions(steps, births)
+	last, moves := newLastDeletions(steps, births), r.newMoves(births)
 	for _, s := range steps {
 		// Data goes back in parallel, and at the latest before a request that could destroy its source.
 		if s.change != nil && !delegation.MakesInode(s.change.call.Req.Op) {
@@ -60,7 +60,7 @@ func (r *reclaim) replay(o *op.Op) {
 		switch {
 		case s.change != nil && r.isCut(s.by, s.at):
 			r.loseChange(s.change)
-		case s.change != nil && r.mustWithhold(s.change, births):
+		case s.change != nil && (r.mustWithhold(s.change, births) || r.isRescued(o, moves, s.change)):
 			r.withhold(s.change)
 		case s.change != nil && r.postponeDeletion(o, last, s):
 		case s.change != nil:

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -71,6 +72,9 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 		switch {
 		case saved.Unsynced:
 			n := r.lose(in, x)
+			in.Errors.Indexed = openForWriting(in) != 0 && slices.ContainsFunc(x.By, func(by author.Author) bool {
+				return holders.SharesMemory(processes.ProcessOf(by).Thread, r.state.Dev)
+			})
 			if len(x.By) > 0 { // version 0.6.0 has saved no writers
 				r.Env.Losses.Stop(n, openForWriting(in), processes, nil)
 			}
