@@ -66,7 +66,7 @@ func TestDirectoryQuotaHasSoftLimitsAndShowsInStatfs(t *testing.T) {
 	})
 	must(t, os.Remove(dir+"/large"))
 	testkit.Await(t, "room again", func() error { return os.WriteFile(dir+"/more", []byte("x"), 0o644) })
-	if out := c.Must("quota", "rm", dir); strings.Contains(out, "soft") {
+	if out := c.Must("quota", "rm", dir); !strings.Contains(out, ": no limit on bytes, no limit on files\n") {
 		t.Errorf("a soft limit outlives the quota: %s", out)
 	}
 }

@@ -47,6 +47,7 @@ var slips = map[string][]slip{
 		refused(". --unused 1ms --exclude job f --apply", `"f" is unexpected`),
 		refused(". --unused 1ms --apply --exclude --empty-dirs", "--exclude lacks its value"),
 		refused("--direct /scratch --unused 1ms --apply --exclude /var/a/scratch", `leave out the mountpoint "/var/a"`),
+		refused("--direct /bob --unused 1ms --apply --exclude '/var/*/f'", `leave out the mountpoint "/var"`),
 		refused("--direct /bob --unused 1ms --apply --exclude '/lustre/b*/f'", `leave out the mountpoint "/lustre"`),
 		warned("--direct /scratch --unused 1ms --exclude /gone/scratch/", "matched nothing"),
 		warned("--direct /scratch --unused 1ms -q && cd / && capstan purge --direct bob --unused 1ms --apply --exclude /bob/f", "excluded 1"),

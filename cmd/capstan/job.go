@@ -48,6 +48,11 @@ func (j *jobFlag) name() string {
 // that of the job if that can be told.
 func (j *jobFlag) load() ([]string, error) {
 	_, path := j.spec.Locate(j.job)
+	unit, err := j.spec.AskSystemd(j.cmd.Context(), j.job)
+	if err != nil {
+		warnf(j.cmd, "%v", err)
+	}
+	j.spec.Unit = unit
 	job, err := j.spec.Read(path, os.Getenv)
 	if err == nil {
 		err = restartWith(job.Runtime)

@@ -5,10 +5,9 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
-
-	"time"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/quotas"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
@@ -51,6 +50,10 @@ func (c *quotaChange) printCounting() error {
 }
 
 func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
+	var old []wire.OwnerQuota
+	for _, row := range rows {
+		old = append(old, c.tree.Present.Applying(row.Owner))
+	}
 	if err := c.tree.Store(rows); err != nil {
 		return err
 	}
@@ -60,6 +63,12 @@ func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
 	c.warnOfNesting()
 	if err := c.print(rows); err != nil {
 		return err
+	}
+	owners := quotas.NewOwners()
+	for i, row := range rows {
+		if lifts(old[i].Hard, c.tree.Present.Applying(row.Owner).Hard) {
+			warnf(c.cmd, "%s had the limits %s", owners.Describe(row.Owner), limitsText(old[i].Hard, old[i].Soft))
+		}
 	}
 	return c.warnOfStopped(rows)
 }

@@ -76,7 +76,7 @@ func replaceSchedule(cmd *cobra.Command, dir string, want wire.SnapSchedule) err
 		warnf(cmd, "removed the schedule --every %s %s; its snapshots stay", intervalText(old.EverySeconds), lost)
 	case lost != "":
 		warnf(cmd, "the new schedule no longer has %s; the cluster deletes the snapshots that it does not retain", lost)
-	case old.EverySeconds == 0 && len(earlier) > want.Retained():
+	case old.EverySeconds == 0 && len(earlier) > int(want.Last):
 		warnf(cmd, "%s has %d snapshots of an earlier schedule; the cluster deletes those that the new one does not retain", dir, len(earlier))
 	}
 	return nil
@@ -88,6 +88,9 @@ func droppedFlags(old, next wire.SnapSchedule) (flags []string) {
 		if *n > *retentions(&next)[i] {
 			flags = append(flags, fmt.Sprintf("--keep-%s %d", retentionNames[i], *n))
 		}
+	}
+	if next.EverySeconds != 0 && next.EverySeconds < old.EverySeconds && old.Last > 0 { // the last ones reach less far back
+		flags = append(flags, "--every "+intervalText(old.EverySeconds))
 	}
 	if old.Protected && !next.Protected {
 		flags = append(flags, "--protected")

@@ -52,12 +52,14 @@ func Publish(ctx context.Context, s *vfs.Session, name string, n Notice) error {
 	})
 }
 
+// withdraw leaves the notice on a directory that chattr has locked, since that must not keep a record alive.
 func withdraw(c *vfs.Call, r Record) error {
 	if r.Notice == 0 {
 		return nil
 	}
 	err := onDir(c, r.Notice, func() error { return c.Client.Removexattr(c.K, r.Notice, NoticePrefix+r.Name) })
-	if errors.Is(err, syscall.ESTALE) || errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENODATA) {
+	if errors.Is(err, syscall.ESTALE) || errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENODATA) ||
+		errors.Is(err, syscall.EPERM) {
 		return nil
 	}
 	return err

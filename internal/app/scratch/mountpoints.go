@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -32,19 +33,33 @@ func (s suspect) refusal() error {
 		"file system: leave out the mountpoint %q", s.pattern, s.mountpoint)
 }
 
-// splitsOf returns the ways to read a full pattern as a mountpoint and a path.
-func splitsOf(pattern string) (splits [][2]string) {
+const wildcards = `*?[\`
+
+// A split reads a full pattern as a mountpoint and a path.
+type split struct{ point, rest []string }
+
+func splitsOf(pattern string) (splits []split) {
 	pattern = exclude.Bare(pattern)
 	if !path.IsAbs(pattern) {
 		return nil
 	}
 	names := components(pattern)
-	for n := 1; n < len(names) && n <= maxMountpointDepth && !strings.ContainsAny(names[n-1], `*?[\`); n++ {
-		if strings.Trim(names[n], "*") != "" { // that would match in every tree
-			splits = append(splits, [2]string{"/" + path.Join(names[:n]...), "/" + path.Join(names[n:]...)})
+	for n := 1; n < len(names) && n <= maxMountpointDepth && !strings.ContainsAny(names[n-1], wildcards); n++ {
+		if strings.Trim(path.Join(names[n:]...), "*/") != "" { // that would match in every tree
+			splits = append(splits, split{names[:n], names[n:]})
 		}
 	}
 	return splits
+}
+
+func (x split) beginsOnThisHost() bool {
+	_, err := os.Lstat("/" + x.point[0])
+	return err == nil
+}
+
+// isSpecific reports whether the rest is unlikely to match by chance.
+func (x split) isSpecific() bool {
+	return len(x.rest) > 1 && !strings.ContainsAny(x.rest[0], wildcards)
 }
 
 // findSuspects fails at once if a suspect would cover the whole tree.
@@ -52,50 +67,85 @@ func (s *sweep) findSuspects(c *vfs.Call, tree Tree, top wire.Ino) error {
 	if tree.cluster != "" || s.exclude.whole != "" {
 		return nil
 	}
-	treePath := path.Clean("/" + tree.Path)
-	known := map[string]bool{}
-	var budget exclude.Budget
+	search := suspectSearch{call: c, top: top, treePath: path.Clean("/" + tree.Path), exists: map[place]bool{}}
 	for _, pattern := range s.exclude.patterns {
-		for _, split := range splitsOf(pattern) {
-			point, rest := split[0], split[1]
-			if _, asked := known[point]; !asked {
-				exists, err := leadsSomewhere(c, top, point)
-				if err != nil {
-					return err
-				}
-				known[point] = exists
-			}
-			// Most paths match something in the root, so the mountpoint must be likely there.
-			if known[point] || treePath == "/" && !beginsOnThisHost(point) || budget.Take(rest) != nil {
-				continue
-			}
-			found := suspect{pattern, point, exclude.List{{Text: pattern}}}
-			coversTree, err := found.rest[0].AddPath(rest, treePath)
-			switch {
-			case err != nil:
+		for _, x := range splitsOf(pattern) {
+			if err := search.examine(pattern, x); err != nil {
 				return err
-			case coversTree && beginsOnThisHost(point):
-				return found.refusal()
-			case !coversTree:
-				s.suspects = append(s.suspects, found)
 			}
 		}
 	}
+	s.suspects = search.found
 	return nil
 }
 
-func beginsOnThisHost(point string) bool {
-	_, err := os.Lstat("/" + components(point)[0])
-	return err == nil
+// A place is a path below a directory.
+type place struct {
+	dir  wire.Ino
+	path string
 }
 
-// leadsSomewhere reports whether a path exists in the tree, or begins with an entry of the root. The pattern may
-// then count from the tree, or be meant for another tree.
-func leadsSomewhere(c *vfs.Call, top wire.Ino, dir string) (bool, error) {
-	names := components(dir)
-	inTree, treeErr := hasPath(c, top, names)
-	inRoot, rootErr := hasPath(c, c.Root().Ino, names[:1])
-	return inTree || inRoot, errors.Join(treeErr, rootErr)
+type suspectSearch struct {
+	call     *vfs.Call
+	top      wire.Ino
+	treePath string
+	exists   map[place]bool
+	budget   exclude.Budget
+	found    []suspect
+}
+
+func (s *suspectSearch) has(dir wire.Ino, names []string) (exists bool, err error) {
+	at := place{dir, path.Join(names...)}
+	exists, known := s.exists[at]
+	if !known {
+		exists, err = hasPath(s.call, dir, names)
+		s.exists[at] = exists
+	}
+	return exists, err
+}
+
+// examine takes a split for a suspect unless the pattern may count from the tree, or be meant for another tree.
+func (s *suspectSearch) examine(pattern string, x split) error {
+	// Any user may make a directory with the name of the mountpoint in the tree, so its next name must exist too.
+	beginning := x.point
+	if x.isSpecific() {
+		beginning = append(slices.Clone(x.point), x.rest[0])
+	}
+	root := s.call.Root().Ino
+	inTree, treeErr := s.has(s.top, beginning)
+	inRoot, rootErr := s.has(root, x.point)
+	firstInTree, firstTreeErr := s.has(s.top, x.point[:1])
+	firstInRoot, firstRootErr := s.has(root, x.point[:1])
+	if err := errors.Join(treeErr, rootErr, firstTreeErr, firstRootErr); err != nil || inTree || inRoot {
+		return err
+	}
+	onHost := x.beginsOnThisHost()
+	likely := x.isSpecific() || onHost && !firstInRoot
+	// In the root, and after a wildcard, most paths match something.
+	if !likely && (s.treePath == "/" || firstInRoot || strings.Trim(x.rest[0], "*") == "") {
+		return nil
+	}
+	tops := []string{s.treePath}
+	if onHost && x.isSpecific() && !firstInTree && !firstInRoot && s.treePath != "/" { // the clients may mount the tree itself
+		tops = append(tops, "/")
+	}
+	rest := "/" + path.Join(x.rest...)
+	for _, top := range tops {
+		if s.budget.Take(rest) != nil {
+			break
+		}
+		found := suspect{pattern, "/" + path.Join(x.point...), exclude.List{{Text: pattern}}}
+		coversTree, err := found.rest[0].AddPath(rest, top)
+		switch {
+		case err != nil:
+			return err
+		case coversTree && likely:
+			return found.refusal()
+		case !coversTree:
+			s.found = append(s.found, found)
+		}
+	}
+	return nil
 }
 
 func hasPath(c *vfs.Call, dir wire.Ino, names []string) (bool, error) {

@@ -16,8 +16,9 @@ func TestMonthsMatterOnlyBetweenADayAndThatManyMonths(t *testing.T) {
 
 func TestAFullPatternSplitsAfterItsLiteralNames(t *testing.T) {
 	for pattern, want := range map[string]string{
-		"- /mnt/a/s*/envs": "[[/mnt /a/s*/envs] [/mnt/a /s*/envs]]",
-		"/home/*/keep":     "[]",
+		"- /mnt/a/s*/envs": "[{[mnt] [a s* envs]} {[mnt a] [s* envs]}]",
+		"/home/*/keep":     "[{[home] [* keep]}]",
+		"/home/*/*":        "[]",
 		"ann/scratch/x":    "[]",
 	} {
 		if got := fmt.Sprint(splitsOf(pattern)); got != want {

@@ -4,6 +4,7 @@
 package jobfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -41,6 +42,7 @@ type Spec struct {
 	Verb  string
 	Args  []string // the settings that are its arguments
 	Flags []Flag
+	Unit  Unit // of the job that is read
 }
 
 // Job is the content of a file.
@@ -103,7 +105,7 @@ func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) 
 	}
 	for _, name := range s.Args {
 		need(name)
-		job.Args = append(job.Args, values[name])
+		job.Args = append(job.Args, s.Unit.absolute(values[name]))
 	}
 	for _, f := range s.Flags {
 		switch value := values[f.Setting]; {
@@ -119,6 +121,7 @@ func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) 
 	if job.Options, err = splitWords(values[Options]); err != nil {
 		problems = append(problems, fmt.Errorf("%s: %w", Options, err))
 	}
+	job.Options = s.Unit.withAbsolutePaths(job.Options)
 	return job, problems
 }
 
@@ -133,22 +136,32 @@ func (s Spec) merge(settings []setting, getenv func(string) string) (values map[
 	}
 	values = map[string]string{}
 	for _, name := range s.settings() {
-		values[name] = getenv(name)
+		values[name] = cmp.Or(getenv(name), s.Unit.environment[name])
 	}
 	for _, name := range slices.Sorted(maps.Keys(last)) {
 		set := last[name]
-		if inherited := getenv(name); inherited != "" && inherited != set.value && !ofAnyProgram.MatchString(name) {
-			problems = append(problems, fmt.Errorf("line %d: %s is %.80q in the environment, as from a drop-in of the unit: "+
-				"set it in one place", set.line, name, inherited))
+		// Under systemd the file has replaced the unit's value in the environment already.
+		for _, inherited := range []string{getenv(name), s.Unit.environment[name]} {
+			if s.conflicts(set, inherited) {
+				problems = append(problems, fmt.Errorf("line %d: %s is %.80q in the environment, as from a drop-in of the unit: "+
+					"set it in one place", set.line, name, inherited))
+			}
 		}
 		values[name] = set.value
 	}
 	return values, problems
 }
 
+// conflicts reports whether a line would replace an inherited value that somebody has chosen for this job.
+func (s Spec) conflicts(set setting, inherited string) bool {
+	isDefault := func(f Flag) bool { return f.Setting == set.name && f.Default == inherited }
+	matters := slices.Contains(s.settings(), set.name) || conf.IsVariable(set.name)
+	return matters && inherited != "" && inherited != set.value && !slices.ContainsFunc(s.Flags, isDefault)
+}
+
 func (s Spec) checkLine(set setting, earlier map[string]setting) error {
 	known := s.settings()
-	if !slices.Contains(known, set.name) && !ofAnyProgram.MatchString(set.name) && !conf.IsVariable(set.name) {
+	if !slices.Contains(known, set.name) && !ofAnyProgram.MatchString(set.name) && !conf.IsVariable(set.name) && !s.Unit.uses[set.name] {
 		return fmt.Errorf("%s is no setting of this file, which has %s", set.name, strings.Join(known, ", "))
 	}
 	if set.value == "" && slices.ContainsFunc(s.Flags, func(f Flag) bool { return f.Setting == set.name }) {

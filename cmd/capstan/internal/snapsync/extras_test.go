@@ -79,7 +79,7 @@ func TestEveryCopierKeepsQuotasLayoutsAndFlags(t *testing.T) {
 
 	_, err := Clone(t.Context(), clustertest.Session(t, clustertest.Admin(t)), snapshot, copies+"/clone")
 	treetest.Must(t, err)
-	mustRound(t, &Mirror{Copier: newCopier(t), Source: dir, Target: copies + "/mirror", Keep: 1})
+	mustRound(t, &Mirror{Copier: newCopier(t), Source: dir, Target: copies + "/mirror", Keep: 1, KeepIsDefault: true})
 	for name, source := range map[string]string{"live": dir, "snapshot": snapshot, "clone": snapshot} { // the last is a second run
 		c := &treecopy.Copy{Source: source, Destination: copies + "/" + name, Jobs: 4, Verify: true, OnFailure: newCopier(t).OnFailure}
 		if name == "clone" {

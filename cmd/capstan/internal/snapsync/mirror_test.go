@@ -24,7 +24,7 @@ import (
 // newMirror returns one from a new directory with that content to one that does not exist yet.
 func newMirror(t *testing.T, content files) *Mirror {
 	t.Helper()
-	return &Mirror{Copier: newCopier(t), Source: newTree(t, content), Target: clustertest.Dir(t) + "/target", Keep: 2}
+	return &Mirror{Copier: newCopier(t), Source: newTree(t, content), Target: clustertest.Dir(t) + "/target", Keep: 2, KeepIsDefault: true}
 }
 
 func mustRound(t *testing.T, m *Mirror) Status {
@@ -57,7 +57,7 @@ func TestEachRoundMakesTheTargetEqualToTheSource(t *testing.T) {
 
 func TestMirrorDeletesOnlyItsOwnOldSnapshots(t *testing.T) {
 	m := newMirror(t, earlier)
-	other := &Mirror{Copier: m.Copier, Source: m.Source, Target: m.Target + "2", Keep: 1}
+	other := &Mirror{Copier: m.Copier, Source: m.Source, Target: m.Target + "2", Keep: 1, KeepIsDefault: true}
 	mustRound(t, m)
 	mustRound(t, other)
 	clustertest.Snapshot(t, m.Source, "mirror-by-hand")
@@ -370,4 +370,16 @@ func TestMirrorFollowsRandomChanges(t *testing.T) {
 		mustRound(t, m)
 		treetest.Same(t, m.Source, m.Target)
 	}
+}
+
+func TestARoundWithoutKeepRetainsWhatTheServiceDoes(t *testing.T) {
+	m := newMirror(t, files{"f": "1"})
+	service := *m
+	service.Keep = 4
+	service.KeepIsDefault = false
+	for i, round := range []*Mirror{&service, m, m, m, m} {
+		treetest.Must(t, os.WriteFile(m.Source+"/f", make([]byte, i), 0o644))
+		mustRound(t, round)
+	}
+	expectSnapshots(t, m.Target, "mirror-", "mirror-", "mirror-", "mirror-")
 }

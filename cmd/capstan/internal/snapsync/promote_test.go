@@ -20,7 +20,7 @@ func mustPromote(t *testing.T, dir string) Promotion {
 }
 
 func reversed(m *Mirror) *Mirror {
-	return &Mirror{Copier: m.Copier, Source: m.Target, Target: m.Source, Keep: m.Keep}
+	return &Mirror{Copier: m.Copier, Source: m.Target, Target: m.Source, Keep: m.Keep, KeepIsDefault: true}
 }
 
 func TestThereAndBackTwice(t *testing.T) {

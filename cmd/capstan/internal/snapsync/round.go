@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strconv"
 	"time"
@@ -223,14 +224,28 @@ func (r *round) finish(next Snapshot) error {
 }
 
 // retained returns how many rounds the target keeps. A round by hand that lacks the service's --keep must not
-// delete those.
+// delete those. Without a note, the rounds that the target has stand in for it.
 func (r *round) retained() (int, error) {
 	if !r.KeepIsDefault {
-		return r.Keep, writeNote(r.target.node, keepNote, strconv.Itoa(r.Keep))
+		return r.Keep, r.noteKeep(r.Keep)
 	}
 	note, err := readNote(r.target.node, keepNote)
-	if keep, notNumber := strconv.Atoi(note); notNumber == nil && keep >= 1 {
+	if keep, notNumber := strconv.Atoi(note); err != nil || notNumber == nil && keep >= 1 {
 		return min(keep, MaxKeep), err
 	}
-	return r.Keep, err
+	targets, err := r.target.history()
+	complete := targets.received(r.pair).where(func(n mirrorname.Name) bool { return !n.Incomplete })
+	if err != nil || len(complete) <= r.Keep+1 { // a round may have ended before its deletions
+		return r.Keep, err
+	}
+	return min(len(complete), MaxKeep), nil
+}
+
+// noteKeep does without the note if the target's top directory is locked, as a copy of the source's.
+func (r *round) noteKeep(keep int) error {
+	err := writeNote(r.target.node, keepNote, strconv.Itoa(keep))
+	if errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	return err
 }

@@ -103,8 +103,11 @@ func statIfAny(dir *node, name string) (unix.Stat_t, error) {
 
 // findKeptRecords applies the policy to the roots.
 func (r *run) findKeptRecords() (err error) {
-	if r.Records == MirrorRecords || r.roots.dst == nil || r.roots.file != "" {
+	if r.Records == MirrorRecords || r.roots.dst == nil || r.roots.file != "" && r.Records == KeepRecords {
 		return nil
+	}
+	if r.roots.file != "" {
+		return r.checkTreeOfDestination()
 	}
 	if r.keptRecords, err = FindRecords(r.roots.dst); err != nil || r.Records == KeepRecords {
 		return inDestination(err)

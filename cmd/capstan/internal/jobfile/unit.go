@@ -1,0 +1,86 @@
+package jobfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"strings"
+	"time"
+)
+
+// askFor limits the wait for systemd.
+const askFor = 20 * time.Second
+
+// Unit is what the unit of a job and its drop-ins add to the file.
+type Unit struct {
+	environment map[string]string
+	uses        map[string]bool // the variables in its commands
+	directory   string
+}
+
+// AskSystemd describes the unit of a job. That is empty for a job that is given as a file, and without systemd.
+func (s Spec) AskSystemd(ctx context.Context, job string) (Unit, error) {
+	if _, err := os.Stat("/run/systemd/system"); errors.Is(err, fs.ErrNotExist) || strings.Contains(job, "/") {
+		return Unit{}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askFor)
+	defer cancel()
+	name := fmt.Sprintf("capstan-%s@%s.service", s.Verb, job)
+	const properties = "Environment,WorkingDirectory,ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost"
+	out, err := exec.CommandContext(ctx, "systemctl", "show", "--property", properties, "--", name).Output()
+	if err != nil {
+		return Unit{}, fmt.Errorf("ask systemd for the drop-ins of %q: %w", name, err)
+	}
+	return parseUnit(string(out))
+}
+
+// parseUnit reads the output of `systemctl show`.
+func parseUnit(text string) (Unit, error) {
+	u := Unit{environment: map[string]string{}, uses: map[string]bool{}}
+	for line := range strings.Lines(text) {
+		switch property, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "="); property {
+		case "Environment":
+			assignments, err := splitWords(value)
+			if err != nil {
+				return Unit{}, fmt.Errorf("the unit's environment: %w", err)
+			}
+			for _, assignment := range assignments {
+				name, value, _ := strings.Cut(assignment, "=")
+				u.environment[name] = value
+			}
+		case "WorkingDirectory":
+			u.directory = strings.TrimPrefix(value, "!")
+		default:
+			for _, used := range reference.FindAllStringSubmatch(value, -1) {
+				u.uses[used[1]] = true
+			}
+		}
+	}
+	return u, nil
+}
+
+// absolute counts a path from where the unit runs, so that a preview means the same files as the timer.
+func (u Unit) absolute(file string) string {
+	if file == "" || file == "-" || path.IsAbs(file) {
+		return file
+	}
+	return path.Join("/", u.directory, file)
+}
+
+// withAbsolutePaths applies that to the flags among words that name a file to read.
+func (u Unit) withAbsolutePaths(words []string) []string {
+	for i, word := range words {
+		switch flag, value, glued := strings.Cut(word, "="); {
+		case flag != "--exclude-from" && flag != "--conf":
+		case glued:
+			words[i] = flag + "=" + u.absolute(value)
+		case i+1 < len(words) && !strings.HasPrefix(words[i+1], "-"):
+			words[i+1] = u.absolute(words[i+1])
+		}
+	}
+	return words
+}
