@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -210,4 +211,13 @@ func TestOnlyTheCommandWhoseCloseHasFailedIsFreed(t *testing.T) {
 	shell(`bash -c '{ cat original; echo >&6; read -u 7; x=$(true); } >copy; exec rm original' & read -u 6`, "ok")
 	s.crash(t)
 	shell("echo >&7; wait; test -e original", "ok")
+}
+
+func TestEventsNameTheDelegatedDirectoryOfADeadMount(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount()}
+	must(t, os.Mkdir(s.mnt+"/job", 0o755))
+	// The shell itself kills the process, before the delegation is idle.
+	sh(t, s.mnt+"/job", `mkdir $(seq 50); kill -KILL $1`, strconv.Itoa(s.process(t).PID))
+	saysEventually(t, c, []string{`was changing "/job"`}, "events", "--kind", "client")
 }

@@ -35,6 +35,9 @@ type SessionResume struct {
 	Open     []Ino // these files stay pinned
 	Mapped   []Ino // of these, the ones that may have dirty pages: caps that exclude others stay
 	InFlight []Tid // requests that the successor would repeat; lock waiters keep their places
+
+	// DropsChanges says that the asynchronous requests that the predecessor had not sent are lost.
+	DropsChanges bool `wire:"optional,7"`
 }
 
 // SessionResumed answers SessionResume. Earlier messages were meant for the predecessor. If the

@@ -130,6 +130,7 @@ func (r *Resumption) Ask(s *session.Session) {
 	}
 	m := &wire.SessionResume{Instance: r.Sessions.Instance, Attempt: r.attempt(s), Host: r.Sessions.Host,
 		Features: session.Features | r.Sessions.Optional, Clean: r.state.Clean, Open: r.open, Mapped: r.mapped}
+	m.DropsChanges = s.Speaks(wire.Level7) && !r.state.Clean && !r.state.KeepsMessages()
 	m.InFlight = r.sendInherited(s)
 	for _, p := range r.inFlight {
 		if p.Rank == s.Rank && (p.Stage == mountstate.Sent || p.Stage == mountstate.Locking) {

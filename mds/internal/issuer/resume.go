@@ -62,10 +62,13 @@ func (c *Caps) Shed(s *sessions.Session, m *wire.SessionResume) {
 	})
 }
 
-// probeAfterCrash recovers the size of a file that the last process could write.
+// probeAfterCrash recovers the size of a file that the last process could write, and names a directory
+// whose changes may have died with that process.
 func (c *Caps) probeAfterCrash(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.SessionResume) {
 	switch {
 	case m.Clean:
+	case m.DropsChanges && Delegate(in) == rec:
+		c.Host.Abandoned(s.Mount(), in)
 	case rec.MaxSize != 0 && RangeEnd(in, s) != 0:
 		c.ProbeRange(s, in)
 	default:
