@@ -121,11 +121,20 @@ func (t *trial) namedInEvents() (paths, lines []string) {
 	out := t.Cluster.Admin.Must(fmt.Sprintf("capstan events --json --kind client --since %.0fs", since.Seconds()))
 	t.must(json.Unmarshal([]byte(out), &answer))
 	named := regexp.MustCompile(`was changing "` + t.Cluster.Mounts.Root() + `/(` + t.dir + `[^"]*)"`)
+	var text strings.Builder
+	overflowed := false
 	for _, e := range answer.Events {
-		if match := named.FindStringSubmatch(e.Text); match != nil {
-			paths = append(paths, match[1])
-			lines = append(lines, e.Text)
+		fmt.Fprintln(&text, e.Text)
+		overflowed = overflowed || strings.Contains(e.Text, "further files are named only in the log")
+	}
+	if overflowed {
+		for _, server := range t.Cluster.Servers {
+			text.WriteString(strings.ReplaceAll(server.Log(), `\"`, `"`))
 		}
+	}
+	for _, match := range named.FindAllStringSubmatch(text.String(), -1) {
+		paths = append(paths, match[1])
+		lines = append(lines, match[0])
 	}
 	return paths, lines
 }

@@ -76,13 +76,12 @@ func (r *Reporter) Abandoned(mount string, in *cache.Inode) {
 		return
 	}
 	const format = "was changing %s: what it had not synced is missing, unless it returns with it"
-	if !r.admit(&r.possible, mount) {
-		r.Env.Infof("mount %s "+format, mount, in)
-		return
-	}
+	isEvent := r.admit(&r.possible, mount)
 	r.Path(in, func(path string) {
 		text := fmt.Sprintf(format, strconv.Quote(path))
 		r.Env.Infof("mount %s %s", mount, text)
-		r.Emit(mount, text)
+		if isEvent {
+			r.Emit(mount, text)
+		}
 	})
 }
