@@ -60,3 +60,13 @@ func TestHealthReportsAMistakeInTheFileOfAJob(t *testing.T) {
 			test -e $M/s/f; ! capstan health`, "PURGE_FAILING", want, "journalctl -u capstan-purge@night")
 	}
 }
+
+func TestAHangupLeavesTheListOfAPurgeComplete(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t))
+	// The purge waits when it has filled the pipe, so the hangup meets it half way.
+	s.must(`mkdir $M/s; cd $M/s; touch $(seq -f '%0200.0f' 2000); capstan sync .; mkfifo $T/pipe
+		env --default-signal=HUP capstan purge --direct /s --unused 1ms --apply --record night >$T/pipe &
+		{ read -r; kill -HUP $!; cat >/dev/null; } <$T/pipe
+		if wait $!; then exit 1; fi
+		test $(($(ls | wc -l) + $(zcat $M/.purges/night.*.gz | wc -l))) = 2000`)
+}

@@ -3,9 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os/signal"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -80,7 +78,7 @@ func (f *benchFlags) run(cmd *cobra.Command, dir string) (err error) {
 		_, err := fmt.Fprintln(out, r)
 		return err
 	}
-	surviveClosedPipe()
+	defer surviveLostOutput(cmd)()
 	var report iobench.Report
 	f.library.Log = cmd.ErrOrStderr()
 	if f.direct {
@@ -101,6 +99,3 @@ func (f *benchFlags) run(cmd *cobra.Command, dir string) (err error) {
 	}
 	return err
 }
-
-// surviveClosedPipe turns SIGPIPE into an error, so that `| head` lets a command clean up.
-func surviveClosedPipe() { signal.Ignore(syscall.SIGPIPE) }

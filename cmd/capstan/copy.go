@@ -18,7 +18,7 @@ Progress and failures go to standard error. It succeeds only if all is copied an
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.Source, c.Destination = args[0], args[1]
 			printer.Out, printer.Progress = cmd.OutOrStdout(), cmd.PrintErrln
-			surviveClosedPipe()
+			defer surviveLostOutput(cmd)()
 			err := printer.Run(cmd.Context(), &c)
 			for _, warning := range c.Warnings {
 				cmd.PrintErrln("warning:", warning)

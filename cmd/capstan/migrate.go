@@ -101,6 +101,6 @@ func (f *migrateFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	f.printer.Out = cmd.OutOrStdout()
 	f.printer.Progress = cmd.PrintErrln
-	surviveClosedPipe()
+	defer surviveLostOutput(cmd)()
 	return f.printer.Migrate(cmd.Context(), env, &f.migration, tree, age)
 }

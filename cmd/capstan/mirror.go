@@ -37,7 +37,7 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 	cmd.Flags().BoolVar(&out.asJSON, "json", false, "print a line of JSON for each round")
 	exclusive(cmd, "--status only prints the state", "status", "every")
 	exclusive(cmd, "a service would overwrite DST again at each start", "overwrite", "every")
-	job := addJobFlag(cmd, jobfile.Spec{Verb: "mirror", Args: []string{"SOURCE", "TARGET"},
+	job := addJobFlag(cmd, jobfile.Spec{Verb: "mirror", Args: []string{"SOURCE", "TARGET"}, Local: true,
 		Flags: []jobfile.Flag{{Setting: "EVERY", Name: "every", Default: "5m"}}})
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if job.given() {
@@ -50,6 +50,9 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 		}
 		m.Source, m.Target = args[0], args[1]
 		m.KeepIsDefault = !cmd.Flags().Changed("keep")
+		m.OnLowerKeep = func(old int) {
+			warnf(cmd, "%s had --keep %d; this round deletes all but the last %d of its snapshots", m.Target, old, m.Keep)
+		}
 		switch {
 		case m.Keep < 1 || m.Keep > snapsync.MaxKeep:
 			return fmt.Errorf("--keep %d: give 1 to %d", m.Keep, snapsync.MaxKeep)

@@ -71,7 +71,7 @@ With --job it takes no PATH, and without --apply shows what the timer of that na
 			if printer.MayBeMonths = units.MayBeMonths(unused); printer.MayBeMonths {
 				warnf(cmd, "--unused %s means minutes, and not months", unused)
 			}
-			surviveClosedPipe()
+			defer surviveLostOutput(cmd)()
 			return printer.Run(cmd.Context(), env, &purge, tree, age)
 		}}
 	f.add(cmd)

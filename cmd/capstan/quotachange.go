@@ -66,7 +66,7 @@ func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
 	}
 	owners := quotas.NewOwners()
 	for i, row := range rows {
-		if lifts(old[i].Hard, c.tree.Present.Applying(row.Owner).Hard) {
+		if next := c.tree.Present.Applying(row.Owner); lifts(old[i].Hard, next.Hard) || lifts(old[i].Soft, next.Soft) {
 			warnf(c.cmd, "%s had the limits %s", owners.Describe(row.Owner), limitsText(old[i].Hard, old[i].Soft))
 		}
 	}
@@ -130,7 +130,7 @@ func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) err
 	if _, err := printable.Fprintf(cmd.OutOrStdout(), "directory %s: %s\n", dir, limitsText(q.Hard, q.Soft)); err != nil {
 		return err
 	}
-	if lifts(old.Hard, q.Hard) {
+	if lifts(old.Hard, q.Hard) || lifts(old.Soft, q.Soft) {
 		warnf(cmd, "the directory itself had the limits %s", limitsText(old.Hard, old.Soft))
 	}
 	used, err := quotas.UsedBelow(dir)

@@ -89,7 +89,7 @@ func droppedFlags(old, next wire.SnapSchedule) (flags []string) {
 			flags = append(flags, fmt.Sprintf("--keep-%s %d", retentionNames[i], *n))
 		}
 	}
-	if next.EverySeconds != 0 && next.EverySeconds < old.EverySeconds && old.Last > 0 { // the last ones reach less far back
+	if next.EverySeconds != 0 && shortensARetention(old, next) {
 		flags = append(flags, "--every "+intervalText(old.EverySeconds))
 	}
 	if old.Protected && !next.Protected {
@@ -99,6 +99,20 @@ func droppedFlags(old, next wire.SnapSchedule) (flags []string) {
 		flags = append(flags, "--expendable")
 	}
 	return flags
+}
+
+// retentionSeconds has the period of each retention. The last ones have none.
+var retentionSeconds = []uint64{0, 3600, 24 * 3600, 7 * 24 * 3600, 31 * 24 * 3600, 366 * 24 * 3600}
+
+// shortensARetention reports whether the new interval lets a retention reach less far back. Only periods with a
+// snapshot count, so `--every 7d --keep-daily 8` reaches back eight weeks.
+func shortensARetention(old, next wire.SnapSchedule) bool {
+	for i, n := range retentions(&old) {
+		if *n > 0 && max(uint64(next.EverySeconds), retentionSeconds[i]) < uint64(old.EverySeconds) {
+			return true
+		}
+	}
+	return false
 }
 
 func describeSchedule(b *strings.Builder, s wire.SnapSchedule) {

@@ -64,7 +64,7 @@ A time is an age (2d), a time of day (09:30), or a date (2026-03-01, "2026-03-01
 				return fmt.Errorf("--at: %w", err)
 			}
 		}
-		surviveClosedPipe()
+		defer surviveLostOutput(cmd)()
 		printer := &undeletePrinter{out: cmd.OutOrStdout(), asJSON: *asJSON}
 		u.OnItem = printer.item
 		for _, path := range args {

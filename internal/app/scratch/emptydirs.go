@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -139,6 +140,9 @@ func (p *Purge) removeDir(c *vfs.Call, d *directory) (*wire.Attr, error) {
 		return nil, err
 	}
 	if !p.Apply {
+		if has, err := hasSnapshots(c, d.Ino); has || err != nil {
+			return nil, err
+		}
 		return &dir.Attr, nil
 	}
 	return &dir.Attr, c.Client.RemoveIf(c.K, client.ExpectedName{Dir: d.Parent.Ino, Name: d.Name, Ino: &d.Ino}, true)
@@ -156,4 +160,13 @@ func hasSettings(c *vfs.Call, d *directory) (bool, error) {
 	}
 	setting, err := dirsettings.Hidden(c, d.Ino)
 	return setting != "", err
+}
+
+// hasSnapshots reports whether the rank would refuse to remove a directory because of its own snapshots.
+func hasSnapshots(c *vfs.Call, dir wire.Ino) (bool, error) {
+	snapshots, err := c.Client.Snapshots(c.K, dir)
+	if errors.Is(err, syscall.ENOSYS) || errors.Is(err, syscall.EOPNOTSUPP) {
+		return false, nil
+	}
+	return slices.ContainsFunc(snapshots, func(s wire.Snapshot) bool { return s.Root == dir }), err
 }

@@ -15,7 +15,8 @@ import (
 func TestOnlyOldEmptyDirectoriesWithoutSettingsGo(t *testing.T) {
 	s := newScene(t, files{"tree/ann/job/out/f": "old"})
 	at := func(name string) string { return s.dir + "/tree/" + name }
-	stay := []string{"bob", "ann/quota", "ann/labelled", "ann/sticky", "ann/touched", "ann/fifo", "ann/outer/pinned"}
+	stay := []string{"bob", "ann/quota", "ann/labelled", "ann/sticky", "ann/touched", "ann/fifo", "ann/outer/pinned",
+		"ann/snapped"}
 	for _, name := range append([]string{"ann/job/in"}, stay...) {
 		treetest.Must(t, os.MkdirAll(at(name), 0o755))
 	}
@@ -23,6 +24,8 @@ func TestOnlyOldEmptyDirectoriesWithoutSettingsGo(t *testing.T) {
 		unix.Setxattr(at("ann/labelled"), "user.project", []byte("x"), 0),
 		unix.Setxattr(at("ann/outer/pinned"), "ceph.dir.pin", []byte("0"), 0),
 		unix.Chmod(at("ann/sticky"), 0o1755), unix.Mkfifo(at("ann/fifo/pipe"), 0o600))
+	clustertest.Snapshot(t, at("ann/snapped"), "kept")
+	clustertest.Snapshot(t, at("ann"), "above")
 	s.cutOff()
 	treetest.Must(t, os.Chmod(at("ann/touched"), 0o750))
 	for _, outcome := range []Outcome{Unused, Deleted} {

@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
@@ -17,7 +18,8 @@ import (
 
 // An exclusion that is written as on a mount can never match a tree whose path counts from the root of the file
 // system. A server does not know where its clients mount. So a pattern is suspect if its first names lead nowhere,
-// and the run stops at an entry that only the rest of such a pattern matches.
+// and an entry that only the rest of such a pattern matches is never taken. The run stops there if the pattern is
+// likely to be a slip. Otherwise the pattern may just be out of date, and the run goes on with a warning.
 
 // maxMountpointDepth limits the names that are tried as a mountpoint.
 const maxMountpointDepth = 4
@@ -26,9 +28,11 @@ const maxMountpointDepth = 4
 type suspect struct {
 	pattern, mountpoint string
 	rest                exclude.List
+	likely              bool
+	warned              atomic.Bool
 }
 
-func (s suspect) refusal() error {
+func (s *suspect) refusal() error {
 	return fmt.Errorf("the exclusion %q can never match, because with --direct it counts from the root of the "+
 		"file system: leave out the mountpoint %q", s.pattern, s.mountpoint)
 }
@@ -91,7 +95,7 @@ type suspectSearch struct {
 	treePath string
 	exists   map[place]bool
 	budget   exclude.Budget
-	found    []suspect
+	found    []*suspect
 }
 
 func (s *suspectSearch) has(dir wire.Ino, names []string) (exists bool, err error) {
@@ -106,46 +110,47 @@ func (s *suspectSearch) has(dir wire.Ino, names []string) (exists bool, err erro
 
 // examine takes a split for a suspect unless the pattern may count from the tree, or be meant for another tree.
 func (s *suspectSearch) examine(pattern string, x split) error {
-	// Any user may make a directory with the name of the mountpoint in the tree, so its next name must exist too.
+	// Any directory may have the name of the mountpoint, so its next name must exist too.
 	beginning := x.point
 	if x.isSpecific() {
 		beginning = append(slices.Clone(x.point), x.rest[0])
 	}
 	root := s.call.Root().Ino
 	inTree, treeErr := s.has(s.top, beginning)
-	inRoot, rootErr := s.has(root, x.point)
+	inRoot, rootErr := s.has(root, beginning)
+	pointInRoot, pointErr := s.has(root, x.point)
 	firstInTree, firstTreeErr := s.has(s.top, x.point[:1])
 	firstInRoot, firstRootErr := s.has(root, x.point[:1])
-	if err := errors.Join(treeErr, rootErr, firstTreeErr, firstRootErr); err != nil || inTree || inRoot {
+	if err := errors.Join(treeErr, rootErr, pointErr, firstTreeErr, firstRootErr); err != nil || inTree || inRoot {
 		return err
 	}
 	onHost := x.beginsOnThisHost()
-	likely := x.isSpecific() || onHost && !firstInRoot
+	likely := !pointInRoot && (x.isSpecific() || onHost && !firstInRoot)
 	// In the root, and after a wildcard, most paths match something.
-	if !likely && (s.treePath == "/" || firstInRoot || strings.Trim(x.rest[0], "*") == "") {
-		return nil
+	telling := s.treePath != "/" && !firstInRoot && strings.Trim(x.rest[0], "*") != ""
+	covers, err := s.add(pattern, x, s.treePath, likely || telling)
+	if covers != nil && likely {
+		return covers.refusal()
 	}
-	tops := []string{s.treePath}
-	if onHost && x.isSpecific() && !firstInTree && !firstInRoot && s.treePath != "/" { // the clients may mount the tree itself
-		tops = append(tops, "/")
+	if err != nil || s.treePath == "/" || firstInTree || firstInRoot {
+		return err
 	}
+	_, err = s.add(pattern, x, "/", onHost && x.isSpecific()) // the clients may mount the tree itself
+	return err
+}
+
+// add makes a suspect for clients whose mount shows the tree at top. It returns one that would cover the whole tree.
+func (s *suspectSearch) add(pattern string, x split, top string, likely bool) (coversTree *suspect, _ error) {
 	rest := "/" + path.Join(x.rest...)
-	for _, top := range tops {
-		if s.budget.Take(rest) != nil {
-			break
-		}
-		found := suspect{pattern, "/" + path.Join(x.point...), exclude.List{{Text: pattern}}}
-		coversTree, err := found.rest[0].AddPath(rest, top)
-		switch {
-		case err != nil:
-			return err
-		case coversTree && likely:
-			return found.refusal()
-		case !coversTree:
-			s.found = append(s.found, found)
-		}
+	if full := s.budget.Take(rest) != nil; full {
+		return nil, nil
 	}
-	return nil
+	found := &suspect{pattern: pattern, mountpoint: "/" + path.Join(x.point...), rest: exclude.List{{Text: pattern}}, likely: likely}
+	if covers, err := found.rest[0].AddPath(rest, top); covers || err != nil {
+		return found, err
+	}
+	s.found = append(s.found, found)
+	return nil, nil
 }
 
 func hasPath(c *vfs.Call, dir wire.Ino, names []string) (bool, error) {
@@ -163,12 +168,19 @@ func hasPath(c *vfs.Call, dir wire.Ino, names []string) (bool, error) {
 	return true, nil
 }
 
-// checkSuspects takes an entry that no exclusion matches.
-func (s *sweep) checkSuspects(name string, isDir bool, pathOf func(string) string) error {
+// isSuspected takes an entry that no exclusion matches, and reports whether it must stay all the same.
+func (s *sweep) isSuspected(name string, isDir bool, pathOf func(string) string) (stays bool) {
 	for _, suspect := range s.suspects {
-		if suspect.rest.Has(name, isDir, pathOf) {
-			return suspect.refusal()
+		if !suspect.rest.Has(name, isDir, pathOf) {
+			continue
+		}
+		stays = true
+		if suspect.likely {
+			s.stop(suspect.refusal())
+		} else if !suspect.warned.Swap(true) {
+			s.warn(fmt.Sprintf("kept %q and all else that the exclusion %q matches if %q is a mountpoint: leave out the mountpoint, "+
+				"or remove the exclusion", pathOf(name), suspect.pattern, suspect.mountpoint))
 		}
 	}
-	return nil
+	return stays
 }

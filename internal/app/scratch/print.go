@@ -94,12 +94,17 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 		pr.deleted = purgelog.NewDeleted(session, pr.Record, now, pr.Spill)
 	}
 	run := func() error {
-		if p.Apply && pr.MayBeMonths {
-			if err := p.checkMinutes(ctx, session, tree, age); err != nil {
-				return err
-			}
+		var refusal error
+		if pr.MayBeMonths {
+			refusal = p.checkMinutes(ctx, session, tree, age)
+		}
+		if refusal != nil && p.Apply {
+			return refusal
 		}
 		err := p.Run(ctx, session, tree)
+		if refusal != nil && err == nil {
+			p.warn(fmt.Sprintf("with --apply this purge would be refused: %v", refusal))
+		}
 		return errors.Join(err, pr.leaveEvidence(ctx, session, p, age))
 	}
 	err = pr.watch(ctx, session, run, func() string { return summary().String() })

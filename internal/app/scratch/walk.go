@@ -112,15 +112,12 @@ func (s *sweep) list(ctx context.Context, c *vfs.Call, top wire.Ino, only string
 
 func (s *sweep) visit(ctx context.Context, dir *directory, entry treewalk.Entry) (below *directory, err error) {
 	dir.State.left.Add(1)
-	if s.exclude.rules.Has(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path) {
+	isDir := entry.Kind == syscall.S_IFDIR
+	if s.exclude.rules.Has(entry.Name, isDir, dir.Path) || s.isSuspected(entry.Name, isDir, dir.Path) {
 		s.excluded.Add(1)
 		return nil, nil
 	}
-	if err := s.checkSuspects(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path); err != nil {
-		s.stop(err)
-		return nil, nil
-	}
-	if isRecord, err := s.records.includes(ctx, dir.Ino, entry.Name, entry.Kind == syscall.S_IFDIR); isRecord || err != nil {
+	if isRecord, err := s.records.includes(ctx, dir.Ino, entry.Name, isDir); isRecord || err != nil {
 		return nil, err
 	}
 	switch {

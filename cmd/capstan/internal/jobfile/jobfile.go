@@ -41,6 +41,7 @@ type Flag struct {
 type Spec struct {
 	Verb  string
 	Args  []string // the settings that are its arguments
+	Local bool     // the arguments are paths of this host, and do not count from the root of the file system
 	Flags []Flag
 	Unit  Unit // of the job that is read
 }
@@ -83,6 +84,8 @@ func (s Spec) Read(path string, getenv func(string) string) (Job, error) {
 	job, problems := s.interpret(string(text), getenv)
 	job.Path = path
 	switch {
+	case s.Unit.slip != nil:
+		return job, s.Unit.slip
 	case len(problems) == 0:
 		return job, nil
 	case missing:
@@ -105,7 +108,11 @@ func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) 
 	}
 	for _, name := range s.Args {
 		need(name)
-		job.Args = append(job.Args, s.Unit.absolute(values[name]))
+		arg := values[name]
+		if s.Local {
+			arg = s.Unit.absolute(arg)
+		}
+		job.Args = append(job.Args, arg)
 	}
 	for _, f := range s.Flags {
 		switch value := values[f.Setting]; {
@@ -135,6 +142,11 @@ func (s Spec) merge(settings []setting, getenv func(string) string) (values map[
 		last[set.name] = set
 	}
 	values = map[string]string{}
+	for name, value := range s.Unit.environment {
+		if conf.IsVariable(name) { // such as CAPSTAN_CONF: a run by hand must reach the timer's cluster
+			values[name] = value
+		}
+	}
 	for _, name := range s.settings() {
 		values[name] = cmp.Or(getenv(name), s.Unit.environment[name])
 	}

@@ -20,6 +20,9 @@ type Unit struct {
 	environment map[string]string
 	uses        map[string]bool // the variables in its commands
 	directory   string
+
+	dropIns, environmentFiles []string
+	slip                      error // in those, by which systemd drops a setting
 }
 
 // AskSystemd describes the unit of a job. That is empty for a job that is given as a file, and without systemd.
@@ -30,12 +33,18 @@ func (s Spec) AskSystemd(ctx context.Context, job string) (Unit, error) {
 	ctx, cancel := context.WithTimeout(ctx, askFor)
 	defer cancel()
 	name := fmt.Sprintf("capstan-%s@%s.service", s.Verb, job)
-	const properties = "Environment,WorkingDirectory,ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost"
+	const properties = "Environment,EnvironmentFiles,DropInPaths,WorkingDirectory," +
+		"ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost"
 	out, err := exec.CommandContext(ctx, "systemctl", "show", "--property", properties, "--", name).Output()
 	if err != nil {
 		return Unit{}, fmt.Errorf("ask systemd for the drop-ins of %q: %w", name, err)
 	}
-	return parseUnit(string(out))
+	unit, err := parseUnit(string(out))
+	if err == nil {
+		_, file := s.Locate(job)
+		unit.slip = s.readDropIns(&unit, file)
+	}
+	return unit, err
 }
 
 // parseUnit reads the output of `systemctl show`.
@@ -51,6 +60,14 @@ func parseUnit(text string) (Unit, error) {
 			for _, assignment := range assignments {
 				name, value, _ := strings.Cut(assignment, "=")
 				u.environment[name] = value
+			}
+		case "EnvironmentFiles":
+			file, _, _ := strings.Cut(value, " (ignore_errors=")
+			u.environmentFiles = append(u.environmentFiles, file)
+		case "DropInPaths":
+			var err error
+			if u.dropIns, err = splitWords(value); err != nil {
+				return Unit{}, fmt.Errorf("the unit's drop-ins: %w", err)
 			}
 		case "WorkingDirectory":
 			u.directory = strings.TrimPrefix(value, "!")

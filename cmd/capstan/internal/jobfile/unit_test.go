@@ -25,3 +25,16 @@ ExecStopPost={ path=/bin/echo ; argv[]=/bin/echo mail to ${MAILTO} ; ignore_erro
 		}
 	}
 }
+
+func TestOnlyPathsOfThisHostCountFromTheWorkingDirectory(t *testing.T) {
+	unit, err := parseUnit("WorkingDirectory=/home\nEnvironment=CAPSTAN_CONF=/etc/second.conf\n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for local, want := range map[bool]string{false: "scratch", true: "/home/scratch"} {
+		job, problems := Spec{Args: []string{"DIR"}, Local: local, Unit: unit}.interpret("DIR=scratch", func(string) string { return "" })
+		if len(problems) > 0 || job.Args[0] != want || job.Variables["CAPSTAN_CONF"] != "/etc/second.conf" {
+			t.Errorf("local %t: %+v, with the problems %v", local, job, problems)
+		}
+	}
+}

@@ -30,6 +30,8 @@ type Mirror struct {
 	KeepIsDefault  bool // the number that an earlier round was given replaces Keep
 	Snapshots      bool // copy the source's own too
 	Overwrite      bool // accept a target that has other work
+
+	OnLowerKeep func(old int) // is told if Keep is less than an earlier round was given; may be nil
 }
 
 // MaxKeep leaves room for the snapshots that a round takes.

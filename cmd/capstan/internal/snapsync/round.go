@@ -226,12 +226,18 @@ func (r *round) finish(next Snapshot) error {
 // retained returns how many rounds the target keeps. A round by hand that lacks the service's --keep must not
 // delete those. Without a note, the rounds that the target has stand in for it.
 func (r *round) retained() (int, error) {
-	if !r.KeepIsDefault {
-		return r.Keep, r.noteKeep(r.Keep)
-	}
 	note, err := readNote(r.target.node, keepNote)
-	if keep, notNumber := strconv.Atoi(note); err != nil || notNumber == nil && keep >= 1 {
-		return min(keep, MaxKeep), err
+	noted, notNumber := strconv.Atoi(note)
+	switch {
+	case err != nil:
+		return 0, err
+	case !r.KeepIsDefault:
+		if noted > r.Keep && r.OnLowerKeep != nil {
+			r.OnLowerKeep(noted)
+		}
+		return r.Keep, r.noteKeep(r.Keep)
+	case notNumber == nil && noted >= 1:
+		return min(noted, MaxKeep), nil
 	}
 	targets, err := r.target.history()
 	complete := targets.received(r.pair).where(func(n mirrorname.Name) bool { return !n.Incomplete })

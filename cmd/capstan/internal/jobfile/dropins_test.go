@@ -1,0 +1,47 @@
+package jobfile
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestNoSlipInADropInDropsAnExclusion(t *testing.T) {
+	const keep = `Environment="CAPSTAN_OPTS=--exclude envs"` + "\n"
+	for _, c := range []struct{ name, dropIn, shown, file, refusal string }{
+		{name: "plain", dropIn: keep, shown: keep},
+		{name: "reset", dropIn: "Environment=CAPSTAN_OPTS=-q\nEnvironment=\n" + keep, shown: keep},
+		{name: "export", file: `export CAPSTAN_OPTS="--exclude envs"`},
+		{name: "lines of other programs", shown: keep, file: "what is this\nPROXY=a\nPROXY=b"},
+		{name: "misspelt", shown: `Environment="CAPSTAN_OPT=--exclude envs"`, refusal: "call it CAPSTAN_OPTS"},
+		{name: "misspelt in a file", file: `OPTS="--exclude envs"`, refusal: "call it CAPSTAN_OPTS"},
+		{name: "repeated", dropIn: keep + "Environment=CAPSTAN_OPTS=--empty-dirs", refusal: "set it once"},
+		{name: "repeated in a file", file: "CAPSTAN_OPTS=--exclude=envs\nCAPSTAN_OPTS=-q", refusal: "set it once"},
+		{name: "unquoted", dropIn: "Environment=CAPSTAN_OPTS=-q \\\n --exclude=envs", refusal: "one pair of quotes"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			for name, text := range map[string]string{"job": "DIR=/scratch", "site.conf": c.dropIn, "more": c.file} {
+				if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			unit, err := parseUnit("DropInPaths=site.conf\nEnvironmentFiles=job (ignore_errors=yes)\n" +
+				"EnvironmentFiles=more (ignore_errors=no)\n" + c.shown)
+			if err != nil {
+				t.Fatal(err)
+			}
+			spec := Spec{Args: []string{"DIR"}}
+			unit.slip = spec.readDropIns(&unit, "job")
+			spec.Unit = unit
+			job, err := spec.Read("job", func(string) string { return "" })
+			if c.refusal == "" && (err != nil || !slices.Equal(job.Options, []string{"--exclude", "envs"})) {
+				t.Errorf("the options are %q, with the error %v", job.Options, err)
+			}
+			if c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)) {
+				t.Errorf("got the error %v, want %q", err, c.refusal)
+			}
+		})
+	}
+}
