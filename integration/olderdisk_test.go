@@ -75,6 +75,7 @@ func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
 	older, oldest := startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.2")
 	saysEventually(t, c, []string{"2 PGs have gone on with only restarted OSDs, and osd.1 may have"}, "status")
 	refuses(t, c, []string{"newest copy of 2 PGs", "--force"}, "osd", "rm", "1")
+	saysEventually(t, c, []string{"osd.1 may have newer data", "a repair could destroy"}, "fsck", "--repair")
 
 	newer := startDaemon(t, c, "osd.1")
 	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.1 --yes`"}, 2), "status")

@@ -7,6 +7,8 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -79,4 +81,61 @@ func TestAFileThatHasOutgrownOlderMetadataIsNotOpenedForWriting(t *testing.T) {
 		t.Errorf("an open for writing: errno %d", reply.Errno)
 	}
 	creator.openFile(ino, wR)
+}
+
+// replayAsOlderMetadata journals a change to a file of 100 bytes, and lets a successor replay it while the
+// metadata is unconfirmed. The file's first object has 200 bytes.
+func replayAsOlderMetadata(w *capWorld, change func(in *cache.Inode)) wire.Ino {
+	c := w.client("c")
+	ino := c.create("f", wW)
+	c.tid++
+	c.raw(ino, func(u *wire.CapUpdate) {
+		u.FlushTid = c.tid
+		u.Dirty = caps.FileWr
+		u.Set = wire.SetSize
+		u.Attr.Size = 100
+	})
+	w.pass(1e9)
+	putFirstObject(w, ino, make([]byte, 200))
+	change(w.r.cache.Inode(ino))
+	w.r.updates.SubmitInode(w.r.cache.Inode(ino))
+	w.pass(1e9)
+	w.beforeStart = func() { awaitOSD(w, true) }
+	w.crash(6)
+	clear(c.caps)
+	c.send(0, c.claims(nil))
+	w.pass(120e9)
+	return ino
+}
+
+func TestATruncationOfOlderMetadataWaitsForItsConfirmation(t *testing.T) {
+	w := newCapWorld(t)
+	ino := replayAsOlderMetadata(w, func(in *cache.Inode) { in.Rec.CutFrom = 200 })
+	if n := len(firstObject(w, ino).Data); n != 200 {
+		t.Fatalf("the truncation was repeated, and has left %d bytes", n)
+	}
+	awaitOSD(w, false)
+	w.pass(60e9)
+	if n := len(firstObject(w, ino).Data); n != 100 {
+		t.Errorf("after the confirmation the object has %d bytes", n)
+	}
+}
+
+func TestAMoveOfOlderMetadataWaitsForItsConfirmation(t *testing.T) {
+	const otherPool = 1
+	w := newCapWorld(t)
+	var moved wire.ObjectID
+	replayAsOlderMetadata(w, func(in *cache.Inode) {
+		in.Rec.SetMove(record.Move{Pool: otherPool, End: 100})
+		moved = wire.DataObject(otherPool, in.Ino(), 0)
+		applyTo(t, w.objs, moved, wire.ObjOp{Kind: wire.ObjWriteFull, Len: 100, Data: make([]byte, 100)})
+	})
+	if w.objs[moved] == nil {
+		t.Fatal("the copy in the other pool was deleted")
+	}
+	awaitOSD(w, false)
+	w.pass(60e9)
+	if w.objs[moved] != nil {
+		t.Error("the copy in the other pool stays after the confirmation")
+	}
 }

@@ -274,14 +274,13 @@ func (d *Daemon) makeRank(rank wire.Rank, in clustermap.RankInfo, at int64) {
 	}
 	// Every read carries the epoch that fences the holder before (6).
 	barrier := max(in.FencedAt, d.mon.OSDMap().Epoch)
-	o, err := d.mon.WaitOSDEpoch(d.ctx, barrier)
-	if err != nil {
+	if _, err := d.mon.WaitOSDEpoch(d.ctx, barrier); err != nil {
 		return
 	}
 	newRank := d.endStandby(rank, barrier)
 	snapshots := d.takeSnapshots(rank, barrier)
-	f := d.mon.FSMap()
 	d.mu.Lock()
+	o, f := d.mon.OSDMap(), d.mon.FSMap() // the standby may have waited long, and takeMaps has passed nothing on
 	if d.ended {
 		d.mu.Unlock()
 		return

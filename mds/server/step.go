@@ -152,6 +152,15 @@ func (d *Daemon) step(ev mds.Event) {
 	if d.ended {
 		return
 	}
+	if ev.Kind == mds.Maps && ev.OSDMap != nil {
+		d.osdEpoch = ev.OSDMap.Epoch
+	}
+	// A recovering rank must know that a PG is unconfirmed before it acts on what it has read there.
+	if ev.Kind == mds.ObjectDone && d.state != clustermap.RankActive && d.mon.OSDMap().Epoch > d.osdEpoch {
+		d.step(mds.Event{Kind: mds.Maps, OSDMap: d.mon.OSDMap()})
+		d.step(ev)
+		return
+	}
 	ev.Now = now()
 	began := time.Now()
 	wall, agreed := d.agreed.Correct(began, ev.Now)

@@ -22,6 +22,9 @@ func (m *Mover) settle(in *cache.Inode) {
 	if f.working || m.Env.Now < f.retryAt || in.Primary() == nil || m.leaving(in) {
 		return
 	}
+	if _, unconfirmed := m.Env.AwaitedOSD(); unconfirmed && f.inherited { // the newer record may name the other copy
+		return
+	}
 	move, _ := in.Rec.Move()
 	if move.Copying {
 		if !m.ownerIsGone(in, move.Owner) {

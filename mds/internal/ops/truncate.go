@@ -18,13 +18,13 @@ func (s *Server) truncate(q *request.Request) errno.Code {
 	ifile := &q.In.Lock[cache.LockFile]
 	q.Locks.Rest(s.Requests.Engine, ifile)
 	q.Locks.ReleaseBut(s.Requests.Engine, ifile)
-	s.removeData(q.In, q.Finish)
+	s.removeData(q.In, false, q.Finish)
 	return errno.Detached
 }
 
-func (s *Server) removeData(in *cache.Inode, done func()) {
+func (s *Server) removeData(in *cache.Inode, replayed bool, done func()) {
 	in.Pin()
-	s.Truncator.Start(in, in.Rec.CutFrom, func() {
+	s.Truncator.Start(in, in.Rec.CutFrom, replayed, func() {
 		in.Rec.CutFrom, in.Rec.Reach = 0, in.Rec.Size
 		s.Updates.SubmitInode(in)
 		s.Cache.Unpin(in)
@@ -55,7 +55,7 @@ func (s *Server) RedoTruncations(done func()) {
 	for _, in := range files {
 		stuck := func() bool { return s.Env.Damage.Has(in.Ino(), damage.Data) }
 		finished := s.Env.Damage.OrWhen(stuck, ended)
-		s.removeData(in, func() {
+		s.removeData(in, true, func() {
 			if s.Env.Active() { // it was stuck, and its caps were held back
 				s.Caps.Refresh(in)
 			}

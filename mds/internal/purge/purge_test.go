@@ -138,7 +138,7 @@ func TestTruncationWaitsForItsIntentAndProbeFindsTheEnd(t *testing.T) {
 	x, tr := f.write(1, 1000), NewTruncator(io)
 	x.Rec.Size = 25
 	var size uint64
-	tr.Start(x, 1000, func() { io.ProbeSize(f.write(1, 0), 2000, func(n uint64) { size = n }) })
+	tr.Start(x, 1000, false, func() { io.ProbeSize(f.write(1, 0), 2000, func(n uint64) { size = n }) })
 	f.settle(func() { tr.Run(6) })
 	if tr.Len() == 0 {
 		t.Error("done before the intent is durable")

@@ -19,7 +19,7 @@ func TestStripedFileIsCutAndProbedAtEverySize(t *testing.T) {
 		file.Rec.SetLayout(layout)
 		file.Rec.Size = size
 		var probed, left uint64
-		tr.Start(file, written, func() {
+		tr.Start(file, written, false, func() {
 			file.Rec.Size = size / 2
 			io.ProbeSize(file, 90, func(n uint64) { probed = n })
 		})

@@ -20,16 +20,18 @@ type Truncator struct {
 
 type truncation struct {
 	*walk
-	intent journal.Pos
-	then   func()
+	intent   journal.Pos
+	replayed bool
+	then     func()
 }
 
 // NewTruncator returns an idle truncator.
 func NewTruncator(io IO) *Truncator { return &Truncator{io: io} }
 
 // Start truncates f, whose last update journaled the intent and which has no data past oldEnd.
-func (t *Truncator) Start(f *cache.Inode, oldEnd uint64, done func()) {
-	t.jobs = append(t.jobs, &truncation{newWalk(f, f.Rec.Size, oldEnd), f.Stamp.Pos(), done})
+// replayed says that an earlier holder of the rank has journaled it.
+func (t *Truncator) Start(f *cache.Inode, oldEnd uint64, replayed bool, done func()) {
+	t.jobs = append(t.jobs, &truncation{newWalk(f, f.Rec.Size, oldEnd), f.Stamp.Pos(), replayed, done})
 }
 
 // Len counts the truncations in progress.
@@ -61,13 +63,19 @@ func (t *Truncator) Run(durable journal.Pos) {
 
 // cut removes one object, or shortens one that the file still reaches.
 func (t *Truncator) cut(j *truncation, index uint64) {
+	key := damage.Key{Ino: j.file.Ino(), Part: damage.Data}
+	// In a newer journal the truncation may have ended, and the file may have been written since.
+	if osd, unconfirmed := t.io.Env.AwaitedOSD(); unconfirmed && j.replayed {
+		t.io.Env.Damaged(key, fmt.Errorf("the truncation of ino %v waits for osd.%d, which may have newer metadata (PG_UNCONFIRMED)",
+			j.file.Ino(), osd), func() { t.cut(j, index) })
+		return
+	}
 	obj, ops := j.object(index), []wire.ObjOp{{Kind: wire.ObjRemove}}
 	if keep := j.layout.Below(index, j.file.Rec.Size); keep > 0 {
 		// A truncate alone would create an absent object. The stat fails first.
 		ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: keep}}
 	}
 	t.io.Store.Do(j.file.Stamp.Pos(), obj, ops, func(e uint32, _ []wire.ObjResult) {
-		key := damage.Key{Ino: j.file.Ino(), Part: damage.Data}
 		if e != 0 && e != objio.NotFound {
 			t.io.Env.Damaged(key, fmt.Errorf("truncate %v: errno %d", obj, e), func() { t.cut(j, index) })
 			return

@@ -78,7 +78,7 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 		undone, err = walk.Undo(ctx, s, p, peer.Cluster.String(), f)
 		return nil, undone, err
 	case opt.Repair:
-		if err := down(); err != nil {
+		if err := cmp.Or(down(), refuseUnconfirmed(m.OSDMap())); err != nil {
 			return nil, 0, err
 		}
 		rep, err = walk.Repair(ctx, s, p, walk.RepairOptions{Cluster: peer.Cluster.String(), UndoPath: opt.UndoPath, Allowed: down, Progress: opt.Progress,
@@ -99,6 +99,16 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 		err = fmt.Errorf("%w: raise --memory, or check one subtree at a time", err)
 	}
 	return rep, 0, err
+}
+
+// refuseUnconfirmed keeps a repair from making healthy PGs fit one that may run on an older disk.
+func refuseUnconfirmed(m *clustermap.OSDMap) error {
+	awaited := slices.Sorted(maps.Keys(m.AwaitingPGs()))
+	if len(awaited) == 0 {
+		return nil
+	}
+	return fmt.Errorf("osd.%d may have newer data than the running OSDs, which a repair could destroy: end the warning "+
+		"PG_UNCONFIRMED of `capstan health` first", awaited[0])
 }
 
 // clientKey returns the identity of e if it is that of a client key.
