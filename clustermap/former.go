@@ -45,12 +45,10 @@ func (m *OSDMap) Awaits(c PGConfig, id wire.OSDID) bool {
 	return slices.ContainsFunc(m.Awaited(c), func(f Former) bool { return f.Member.ID == id })
 }
 
-// DownSince returns an awaited OSD that is down, and has left the PG after the given one.
-func (m *OSDMap) DownSince(c PGConfig, id wire.OSDID) (wire.OSDID, bool) {
+// AwaitedDown returns an awaited OSD that is down. It may have the newest copy even if others have left the PG
+// later, because their disks may be older too.
+func (m *OSDMap) AwaitedDown(c PGConfig) (wire.OSDID, bool) {
 	for _, f := range slices.Backward(m.Awaited(c)) {
-		if f.Member.ID == id {
-			break
-		}
 		if !m.IsUp(f.Member) {
 			return f.Member.ID, true
 		}

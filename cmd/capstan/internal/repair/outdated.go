@@ -94,7 +94,7 @@ func (c *PGCopies) outdatedSkipReason(m *clustermap.OSDMap, osd wire.OSDID) stri
 	if !membersHaveNothing && !slices.ContainsFunc(c.Copies, unwritten) {
 		return fmt.Sprintf("its members may have writes that osd.%d lacks: see `capstan pg copies %s`", osd, c.PG)
 	}
-	if id, is := m.DownSince(cfg, osd); is {
+	if id, is := m.AwaitedDown(cfg); is {
 		return fmt.Sprintf("osd.%d is down, and may have a still newer copy", id)
 	}
 	return ""

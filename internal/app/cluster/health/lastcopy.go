@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -11,8 +12,12 @@ func (s *Status) adviseOnDisks() {
 	advice := "; if its store is damaged, it can be replaced: every PG has a copy on a running OSD" +
 		" (remove the directory `store` in its data directory, after `capstan osd wipe DEVICE` for a raw disk)"
 	lastResort := "; only if the OSD can never start again, replace its store to end their wait"
-	if reason := s.whyDisksAreNeeded(); reason != "" {
+	reason := s.whyDisksAreNeeded()
+	if reason != "" {
 		lastResort = ""
+	}
+	// The wait for an OSD is no reason to deny that OSD its last resort.
+	if reason = cmp.Or(reason, WhyShardsAreAwaited(s.maps.OSD)); reason != "" {
 		advice = "; keep its disk, which may have the last copy of some data: " + reason
 	}
 	awaited := map[string]bool{}
@@ -78,9 +83,6 @@ func (s *Status) whyDisksAreNeeded() string {
 	if s.uncompared > 0 {
 		return fmt.Sprintf("%d PGs have not been compared since their running OSDs started; "+
 			"if this disk is dead, replacing it ends their wait", s.uncompared)
-	}
-	if why := WhyShardsAreAwaited(om); why != "" {
-		return why
 	}
 	for _, c := range s.Coding {
 		if c.Lost > 0 || c.SpareOSDs < 0 {

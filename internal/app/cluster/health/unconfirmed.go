@@ -92,7 +92,7 @@ func chooseAmongCopies(om *clustermap.OSDMap, pg string, cfg clustermap.PGConfig
 	if !om.Awaits(cfg, newest) {
 		return "keep all disks; " + choose
 	}
-	if id, is := om.DownSince(cfg, newest); is {
+	if id, is := om.AwaitedDown(cfg); is {
 		return fmt.Sprintf("osd.%d may have a still newer copy: %s", id, endOfWait(id))
 	}
 	return fmt.Sprintf("keep all disks; `capstan pg revive all osd.%d --yes` goes on with its copy wherever nothing has been written since; "+
