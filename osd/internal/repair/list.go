@@ -19,12 +19,13 @@ const (
 )
 
 // damageList carries the names of unfound objects, and of those with unrepaired shards, over restarts and
-// to new primaries. Every member stores it. It is only a hint: a new primary reads each object again.
+// to new primaries. Every member and learner stores it. It is only a hint: a new primary reads each object again.
 type damageList struct {
 	stored    []string // sorted
 	unchecked []string // objects that this primary has yet to read in this interval
 	reading   bool
-	shared    bool // the members of this interval were sent the list
+	updated   bool         // in this interval
+	sentTo    []wire.OSDID // the peers that were sent the list in this interval
 }
 
 func (l *damageList) newInterval() { *l = damageList{stored: l.stored, unchecked: l.stored} }
@@ -68,9 +69,9 @@ func (r *Repairer) Inherit(parent *Repairer) { r.list.stored = parent.list.store
 // Forget is called when the PG is removed from the store.
 func (r *Repairer) Forget() { r.list = damageList{} }
 
-// OnList stores the primary's list on a member.
+// OnList stores the primary's list on a member or learner.
 func (r *Repairer) OnList(encoded string) {
-	if r.Set.Role == acting.Member {
+	if r.Set.Role == acting.Member || r.Set.Role == acting.Learner {
 		r.storeList(decodeList([]byte(encoded)))
 	}
 }
@@ -80,7 +81,7 @@ func (r *Repairer) storeList(names []string) {
 		return
 	}
 	r.list.stored = names
-	r.list.shared = false
+	r.list.sentTo = nil
 	kv := wire.KV{Key: ListKey}
 	if len(names) > 0 {
 		kv.Val = encodeList(names)
@@ -105,14 +106,28 @@ func (r *Repairer) Suspects() []string {
 	return slices.Compact(names)
 }
 
-// shareList brings the list up to date on all members.
+// shareList brings the list up to date on all peers. A learner needs it too, because this primary may fail
+// before it hears that the learner has become a member.
 func (r *Repairer) shareList() {
 	l := &r.list
 	unrepaired := r.Shards.Unrepaired()
-	staysFull := l.shared && min(len(l.stored), len(r.unfound)) == MaxListed
-	if staysFull || len(l.stored)+len(r.unfound)+len(unrepaired) == 0 {
+	if len(l.stored)+len(r.unfound)+len(unrepaired) == 0 {
 		return
 	}
+	if staysFull := l.updated && min(len(l.stored), len(r.unfound)) == MaxListed; !staysFull {
+		r.updateList(unrepaired)
+	}
+	for _, q := range r.Set.Peers {
+		if (q.Confirmed || !q.Learner) && !slices.Contains(l.sentTo, q.ID) {
+			l.sentTo = append(l.sentTo, q.ID)
+			r.env.Out.Send(q.ID, &wire.ScrubReq{PG: r.Set.PG, Interval: r.Set.Interval, Damaged: string(encodeList(l.stored))})
+		}
+	}
+}
+
+func (r *Repairer) updateList(unrepaired []string) {
+	l := &r.list
+	l.updated = true
 	names := slices.DeleteFunc(r.Suspects(), func(name string) bool {
 		return !r.Unfound(name) && !slices.Contains(l.stored, name)
 	})
@@ -125,13 +140,6 @@ func (r *Repairer) shareList() {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	r.storeList(names[:min(len(names), MaxListed)])
-	if l.shared {
-		return
-	}
-	l.shared = true
-	for _, q := range r.Set.Members() {
-		r.env.Out.Send(q.ID, &wire.ScrubReq{PG: r.Set.PG, Interval: r.Set.Interval, Damaged: string(encodeList(l.stored))})
-	}
 }
 
 // checkListed reads the next listed object, and starts its repair if it is damaged here.
