@@ -87,6 +87,7 @@ func (c *Client) CloseErrorFor(k *Caller, f *File) error {
 	if err := f.h.Inode.AwaitTruncate(o); err != nil {
 		return err
 	}
+	f.h.ClosedBy(o)
 	return f.h.CloseError(o)
 }
 

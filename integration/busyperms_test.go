@@ -120,4 +120,24 @@ func checkBusyFile(t *testing.T, visitor account, changed, written, used string)
 			t.Errorf("chmod of %s, whose owner is %d: %v, want %v", used, step.owner, err, step.want)
 		}
 	}
+	checkTouchOfFormerOwner(t, visitor, changed, used)
+}
+
+// checkTouchOfFormerOwner goes through a descriptor, so that no lookup brings the kernel the new owner.
+func checkTouchOfFormerOwner(t *testing.T, visitor account, changed, used string) {
+	t.Helper()
+	must(t, unix.Chown(changed, visitorID, -1))
+	var fd int
+	must(t, visitor.do(func() (err error) {
+		fd, err = unix.Open(used, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		return err
+	}))
+	defer func() { must(t, unix.Close(fd)) }()
+	must(t, unix.Chown(changed, 7, -1))
+	if err := visitor.do(func() error {
+		_, _, errno := unix.Syscall6(unix.SYS_UTIMENSAT, uintptr(fd), 0, 0, 0, 0, 0)
+		return errno
+	}); !errors.Is(err, unix.EACCES) && !errors.Is(err, unix.ESTALE) { // a pod's call goes back to the kernel
+		t.Errorf("the former owner's touch of %s: %v", used, err)
+	}
 }

@@ -221,3 +221,16 @@ func TestEventsNameTheDelegatedDirectoryOfADeadMount(t *testing.T) {
 	sh(t, s.mnt+"/job", `mkdir $(seq 50); kill -KILL $1`, strconv.Itoa(s.process(t).PID))
 	saysEventually(t, c, []string{`was changing "/job"`}, "events", "--kind", "client")
 }
+
+func TestNoSyncVouchesForTheMappingOfADaemon(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart,allow_other", "--dirty-expire", "1m")}
+	sh(t, s.mnt, `truncate -s 1M out; sync out`)
+	shell := startInterpreter(t, s.mnt, "setsid", "bash")
+	shell(`setsid -w setpriv --reuid 2001 --regid 2001 --clear-groups /usr/bin/python3 -c `+
+		`'import mmap, os; m = mmap.mmap(8, 0); m[:4] = b"copy"; m.close(); os.close(8)' 8<>out`, "ok")
+	s.crash(t)
+	userShell(t, s.mnt, "2001")("capstan sync .", "capstan lost")
+	userShell(t, s.mnt, "2002")("capstan sync .", "ok")
+	c.Must("lost", "--accept", s.mnt)
+}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,7 +49,8 @@ type cluster struct {
 	net   *network
 	dir   string // of the monitor
 	disks [3]*osd.MemStore
-	bugs  wrong.Set // of the clients
+	full  atomic.Bool // the disks say that they have no room
+	bugs  wrong.Set   // of the clients
 	admin *monc.Client
 
 	configureMDS func(*mdsserver.Config)
@@ -166,7 +168,7 @@ func (c *cluster) launch(name string) (stop func(), err error) {
 		} else {
 			c.disks[n] = c.disks[n].Crash(func(wire.PGID, int) int { return 0 })
 		}
-		d, err := osdserver.Start(c.Context(), osdserver.Config{Net: net, Opened: newDisk(c.disks[n]), ID: wire.OSDID(n),
+		d, err := osdserver.Start(c.Context(), osdserver.Config{Net: net, Opened: newDisk(c.disks[n], &c.full), ID: wire.OSDID(n),
 			Listen: addr, MonAddrs: monAddrs, Cluster: clusterID, Log: c.log(name)})
 		if err != nil {
 			return nil, err
@@ -182,11 +184,12 @@ func (c *cluster) launch(name string) (stop func(), err error) {
 // disk commits after a moment, as a real one does.
 type disk struct {
 	*osd.MemStore
+	full            *atomic.Bool
 	pending, closed chan struct{}
 }
 
-func newDisk(store *osd.MemStore) disk {
-	d := disk{store, make(chan struct{}, 1), make(chan struct{})}
+func newDisk(store *osd.MemStore, full *atomic.Bool) disk {
+	d := disk{store, full, make(chan struct{}, 1), make(chan struct{})}
 	go func() {
 		defer close(d.closed)
 		for range d.pending {
@@ -203,6 +206,13 @@ func (d disk) Submit(t *osd.Txn, done func(error)) {
 	case d.pending <- struct{}{}:
 	default:
 	}
+}
+
+func (d disk) Space() (total, used uint64) {
+	if total, used = d.MemStore.Space(); d.full.Load() {
+		used = total / 100 * 97
+	}
+	return total, used
 }
 
 func (d disk) Close() error {

@@ -46,6 +46,23 @@ func TestReturnWithholdsDeletionsAfterAnybodysLoss(t *testing.T) {
 	})
 }
 
+func TestReturnToAFullClusterKeepsTheOriginals(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.must(errors.Join(o.away.writeFile("read", large("read")), o.away.sync()))
+		o.delegate("d")
+		o.away.setCut(true)
+		o.must(errors.Join(o.away.writeFile("d/copy", large("copy")), o.away.remove("d/a")))
+		o.peer.expect("d/a", []byte("old")) // and so has the other evicted
+		o.full.Store(true)
+		time.Sleep(time.Minute)
+		o.away.setCut(false)
+		time.Sleep(time.Minute)
+		o.expectLosses([]string{"data /d/copy", "unlink /d/a"})
+		o.full.Store(false)
+		o.peer.expect("d/a", []byte("old"))
+	})
+}
+
 func TestWithheldReplacementOrTruncationLeavesAPrefix(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		o.delegate("d")

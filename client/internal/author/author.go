@@ -53,6 +53,15 @@ func sessionOf(thread uint32) uint32 {
 	return uint32(session)
 }
 
+// groupOf returns the process group of a thread, or 0 if it has ended.
+func groupOf(thread uint32) uint32 {
+	group, err := unix.Getpgid(int(thread))
+	if err != nil {
+		return 0
+	}
+	return uint32(group)
+}
+
 func (a Author) sameUser(b Author) bool {
 	return a.UID == b.UID || a.UID == AnyUser || b.UID == AnyUser
 }

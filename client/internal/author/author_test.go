@@ -7,10 +7,11 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 )
 
-// A shell runs a job with a thread and a child, and a sibling. The process 99 has ended.
+// A shell runs a job with a thread and a child, and a sibling. The process 99 has ended. The job and its sibling
+// have each left an orphan to the process 1.
 func family() *Processes {
-	return &Processes{byThread: map[uint32]process{10: {10, 0, 10}, 20: {20, 10, 10}, 21: {20, 10, 10}, 30: {30, 20, 30},
-		40: {40, 10, 10}, 99: {}}}
+	return &Processes{byThread: map[uint32]process{1: {1, 0, 1, 1}, 10: {10, 1, 10, 10}, 20: {20, 10, 10, 20}, 21: {20, 10, 10, 20},
+		30: {30, 20, 30, 30}, 40: {40, 10, 10, 40}, 50: {50, 1, 10, 20}, 51: {51, 50, 51, 51}, 60: {60, 1, 10, 40}, 99: {}}}
 }
 
 func TestWhomALossConcerns(t *testing.T) {
@@ -23,6 +24,9 @@ func TestWhomALossConcerns(t *testing.T) {
 		"a child of another user":   {Author{2, 30, 30}, true, true},
 		"the parent":                {Author{1, 10, 10}, false, true},
 		"a sibling":                 {Author{1, 40, 10}, false, false},
+		"an orphan":                 {Author{1, 50, 10}, true, false},
+		"a child of that orphan":    {Author{1, 51, 51}, true, false},
+		"a sibling's orphan":        {Author{1, 60, 10}, false, false},
 		"ended":                     {Author{1, 99, 10}, true, true},
 		"ended, of another session": {Author{1, 99, 11}, false, false},
 		"ended, of another user":    {Author{2, 99, 10}, true, false},

@@ -3,6 +3,7 @@ package author
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -11,7 +12,7 @@ import (
 const maxAncestors = 256
 
 // process is what /proc says about a thread. It is zero if the thread has ended or is hidden.
-type process struct{ pid, parent, session uint32 }
+type process struct{ pid, parent, session, group uint32 }
 
 // Processes compares authors. It reads each thread once, so a value serves one decision.
 type Processes struct{ byThread map[uint32]process }
@@ -80,7 +81,7 @@ func readProcess(thread uint32) process {
 	if pidErr != nil || parentErr != nil || strings.HasPrefix(field("State"), "Z") {
 		return process{}
 	}
-	return process{pid: uint32(pid), parent: uint32(parent), session: sessionOf(thread)}
+	return process{pid: uint32(pid), parent: uint32(parent), session: sessionOf(thread), group: groupOf(thread)}
 }
 
 // Runs reports whether the thread of a still exists. A thread of another session has reused its number,
@@ -124,6 +125,17 @@ func (p *Processes) descends(thread, root uint32) bool {
 	return true
 }
 
+// mayBeOrphanOf reports whether a thread may descend from root through a process that has ended. The orphan
+// then has a parent outside its session, and is still in the process group of root.
+func (p *Processes) mayBeOrphanOf(thread, root uint32) bool {
+	group := p.get(root).group
+	return group != 0 && slices.ContainsFunc(p.Ancestry(thread), func(pid uint32) bool {
+		at := p.get(pid)
+		isOrphan := at.pid != at.session && p.get(at.parent).session != at.session
+		return at.group == group && isOrphan && !p.descends(root, pid)
+	})
+}
+
 // Within reports whether a may be the process of root, or a descendant of it.
 func (p *Processes) Within(a, root Author) bool {
 	if !p.Runs(a) || !p.Runs(root) {
@@ -144,7 +156,7 @@ func (p *Processes) Related(a, b Author) bool {
 func (p *Processes) UnderLock(a, holder Author) bool {
 	switch {
 	case holder.Thread != 0 && p.Runs(a):
-		return p.Runs(holder) && p.descends(a.Thread, holder.Thread)
+		return p.Runs(holder) && (p.descends(a.Thread, holder.Thread) || p.mayBeOrphanOf(a.Thread, holder.Thread))
 	case a.Thread != 0 && a.Session != 0 && holder.Session != 0:
 		leader := Author{Thread: a.Session, Session: a.Session}
 		return a.Session == holder.Session || p.Runs(leader) && p.Runs(holder) && p.descends(leader.Thread, holder.Thread)

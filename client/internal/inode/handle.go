@@ -146,6 +146,20 @@ func (h *Handle) noteMapper(by author.Author) {
 	}
 }
 
+// ClosedBy counts the stores to a mapping of h for the caller of a close too, if that is another user than the
+// opener. A daemon may open its files as root, and change its user and session before it works on them.
+func (h *Handle) ClosedBy(o *op.Op) {
+	in := h.Inode
+	if !h.Read || !h.Write || !o.Thread || o.UID == h.opener.UID || in.Mapping == nil || in.Mapping.writeBacks == 0 {
+		return
+	}
+	closer := op.AuthorOf(&o.Caller).WithProcess()
+	h.noteMapper(closer)
+	if _, at := in.LatestWrite(); !in.clean() {
+		in.writers.Note(in.writerMirror(), closer, at, false)
+	}
+}
+
 // Mappers lists the programs whose stores a write-back through h may carry. The kernel chooses any of the
 // file's handles for that.
 func (h *Handle) Mappers() []author.Author {

@@ -65,13 +65,27 @@ func (c *Checker) Confirm(o *op.Op, in *inode.Inode, want perm.Access) error {
 	return syscall.ESTALE
 }
 
-// ConfirmSetattr is Confirm for a setattr that names no open file.
+// ConfirmSetattr is Confirm for a setattr that names no open file. A touch is always checked, because the kernel
+// lets the owner in its cache pass without asking for the attributes.
 func (c *Checker) ConfirmSetattr(o *op.Op, in *inode.Inode, set wire.SetMask) error {
-	touches := set&(wire.SetAtimeNow|wire.SetMtimeNow) != 0 && in.Attr.UID != o.UID
-	if !touches && set&wire.SetSize == 0 {
+	if set&wire.SetSize != 0 {
+		return c.Confirm(o, in, perm.Write)
+	}
+	if set&(wire.SetAtimeNow|wire.SetMtimeNow) == 0 || !o.Restricted() {
 		return nil
 	}
-	return c.Confirm(o, in, perm.Write)
+	switch f, err := c.File(o, in); {
+	case err != nil || f.UID == o.UID && o.Idmapped == nil:
+		return err
+	case o.Creds().Owns(f):
+		return nil
+	case o.Idmapped != nil && in.Kernel.Auth.OldOwner():
+		return c.recheck(o, in)
+	case o.Idmapped != nil:
+		return c.Confirm(o, in, perm.Write)
+	default:
+		return Access(o, f, perm.Write)
+	}
 }
 
 // GoesByMode reports whether the rights to read and write a file also apply to an xattr of it.

@@ -32,6 +32,7 @@ type reclaim struct {
 	files     map[*inode.Inode]*strandedFile
 	changes   []*strandedChange // in the order of each session
 	postponed []*request.Call   // to be started at the end
+	buffered  []restoredData
 	releases  []release
 	cuts      author.Cuts
 	spreadDue bool // a cut is newer than the last spreadCuts

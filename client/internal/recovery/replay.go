@@ -53,6 +53,9 @@ func (r *reclaim) replay(o *op.Op) {
 			r.eachFile(o, due, r.restore)
 			due = nil
 		}
+		if s.change != nil && s.change.destroysOlderFile(births) {
+			r.awaitRestored(o)
+		}
 		if r.over() {
 			return
 		}
@@ -73,6 +76,9 @@ func (r *reclaim) replay(o *op.Op) {
 		}
 	}
 	r.eachFile(o, files, r.restore)
+	if len(last.waiting) > 0 {
+		r.awaitRestored(o)
+	}
 	r.finishDeletions(o, last)
 }
 

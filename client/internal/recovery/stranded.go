@@ -180,6 +180,9 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 		r.Data.Put(in, e.Data, e.Off)
 	}
 	f.restored = f.due
+	if len(f.runs) > 0 {
+		r.buffered = append(r.buffered, restoredData{in: in, from: f.runs[0].At, losses: in.Errors.Seq()})
+	}
 	if f.restored < len(f.runs) {
 		attr.Size = f.runs[f.restored-1].Size
 	} else {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
+	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -50,6 +51,34 @@ func (ch *strandedChange) resizes() bool {
 func (r *reclaim) protectFrom(at author.Order) {
 	if r.firstLoss == 0 || at < r.firstLoss {
 		r.firstLoss = at
+	}
+}
+
+// destroysOlderFile reports whether a change deletes, truncates or replaces a file from before the outage.
+func (ch *strandedChange) destroysOlderFile(births map[wire.Ino]*strandedChange) bool {
+	return ch.call.Removes() && births[ch.victim()] == nil
+}
+
+// restoredData is back in the buffer of a file, and may not have reached the OSDs.
+type restoredData struct {
+	in     *inode.Inode
+	from   author.Order // of its first write
+	losses uint64       // the file's count of them when the data went back
+}
+
+// awaitRestored waits until the OSDs have the data that is back in the buffers. Data that they refuse, as in a full
+// cluster, is a lost change like any other.
+func (r *reclaim) awaitRestored(o *op.Op) {
+	for len(r.buffered) > 0 && !r.over() {
+		data := r.buffered[0]
+		err := r.Data.Settle(o, data.in)
+		if r.over() {
+			return
+		}
+		if err != nil || data.in.Errors.Seq() != data.losses {
+			r.protectFrom(data.from)
+		}
+		r.buffered = r.buffered[1:]
 	}
 }
 
