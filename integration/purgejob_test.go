@@ -70,3 +70,9 @@ func TestAHangupLeavesTheListOfAPurgeComplete(t *testing.T) {
 		if wait $!; then exit 1; fi
 		test $(($(ls | wc -l) + $(zcat $M/.purges/night.*.gz | wc -l))) = 2000`)
 }
+
+func TestTheFileOfAJobOverridesThePeriodOfItsUnit(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t))
+	s.shows(`mkdir $M/s; capstan sync $M; printf '%s\n' DIR=/s UNUSED=1d EVERY=7d >$T/job; EVERY=1d capstan purge --job $T/job --apply`,
+		"deleted 0 of")
+}

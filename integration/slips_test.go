@@ -52,6 +52,9 @@ var slips = map[string][]slip{
 		refused("--direct /bob --unused 1ms --apply --exclude '/lustre/b*/f'", `leave out the mountpoint "/lustre"`),
 		warned("--direct /scratch --unused 1ms --apply --exclude '/lustre/*/f' --exclude /lustre/ann/job", `if "/lustre" is a mountpoint`),
 		warned("--direct /scratch/bob --unused 1ms --apply --exclude /home/scratch/bob/f", `if "/home" is a mountpoint`),
+		refused("--direct /scratch/bob --unused 1ms --apply --exclude /home/scratch/bob", `leave out the mountpoint "/home"`),
+		warned("--direct /scratch/ann --unused 1ms --apply --exclude /f --exclude /home/tmp/job/f", `if "/home/tmp" is a mountpoint`),
+		refused("--direct /new/.s3/keys --unused 1ms --apply", "own records"),
 		refused("--job <(printf 'DIR=.\\nUNUSED=1ms')", fromTheRoot),
 		warned("--direct /scratch --unused 1ms --exclude /gone/scratch/", "matched nothing"),
 		warned("--direct /scratch --unused 1ms -q && cd / && capstan purge --direct bob --unused 1ms --apply --exclude /bob/f", "excluded 1"),
@@ -83,7 +86,7 @@ var slips = map[string][]slip{
 		refused(". $M/new --keep 30 --keep 2", twice),
 		refused(". $M/home --every 5m --overwrite", "leave out"),
 		refused("--job $T/missing", "there is no"),
-		warned("$(mktemp -dp $M/new) $(mkdir $M/copy; echo $M/copy) --keep 9 && capstan mirror $M/new/tmp* $M/copy --keep 1", "had --keep 9"),
+		warned("$(mktemp -dp $M/new) $(mkdir $M/copy; echo $M/copy) --keep 9 && capstan mirror $M/new/tmp* $M/copy --keep 1", "has kept 9 rounds"),
 	},
 	"mirror promote": {refused(".", "mirror")},
 	"undelete":       {refused("--direct f --to .", fromTheRoot), refused("f --at 1d --at 2d", twice)},
@@ -97,6 +100,7 @@ var slips = map[string][]slip{
 		refused("--direct . --yes", fromTheRoot),
 		refused("$M/link/../bob --yes", "symbolic link"),
 		refused("/var --yes", "Capstan mount"),
+		refused("$M/new/.s3/keys --yes", "own records"),
 	},
 	"snap schedule": {
 		warned("$M/new --every 1h --keep-daily 9 --protected && capstan snap schedule $M/new --every 1h --keep-last 2",
@@ -230,7 +234,8 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 		echo x | tee scratch/ann/f scratch/ann/job/f scratch/bob/f bob/f; truncate -s 5M home/big; chown 2001 home/big
 		mkdir home/.snap/s; capstan quota set home --user 2001 --bytes 1G; capstan quota set new --bytes 1G
 		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other
-		capstan s3 bucket add shown /new; capstan volume adopt adopted /bob; mkdir -p $T/tree/volumes/adopted; capstan sync .`)
+		capstan s3 bucket add shown /new; capstan volume adopt adopted /bob; mkdir -p $T/tree/volumes/adopted
+		mkdir -m 700 new/.s3 new/.s3/keys; touch new/.s3/keys/k; capstan sync .`)
 	s.await(`capstan quota report $M/home --all | grep '^2001 .* 5 MiB' && capstan volume info vol | grep '100 B'`)
 	const state = `cd $M; find . -type f ! -name '*.mirror-lock' -printf '%p %s\n' | sort; ls home/.snap; capstan quota export home; capstan pool ls
 		capstan auth ls; capstan rate ls; capstan volume ls; capstan s3 bucket ls; capstan config ls; capstan snap schedules; cksum <$CAPSTAN_CONF`

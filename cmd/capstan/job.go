@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -54,7 +55,7 @@ func (j *jobFlag) load() ([]string, error) {
 	}
 	j.spec.Unit = unit
 	job, err := j.spec.Read(path, os.Getenv)
-	if err == nil {
+	if err = cmp.Or(err, j.checkStartFlags()); err == nil {
 		err = restartWith(job.Runtime)
 	}
 	for name, value := range job.Variables {
@@ -67,6 +68,18 @@ func (j *jobFlag) load() ([]string, error) {
 		return job.Args, errors.Join(err, j.setConf(job.Options))
 	}
 	return job.Args, nil
+}
+
+// checkStartFlags refuses a run by hand that lacks a flag which a drop-in has added to the unit's command.
+func (j *jobFlag) checkStartFlags() error {
+	for _, name := range j.spec.Unit.StartFlags() {
+		flag := j.cmd.Flag(name)
+		if flag != nil && !flag.Changed && !slices.Contains([]string{"apply", "quiet", "json", "record"}, name) {
+			return fmt.Errorf("the unit's ExecStart has --%s, and this command does not: give it too, or move it to %s",
+				name, jobfile.Options)
+		}
+	}
+	return nil
 }
 
 // restartWith runs this command anew if its environment lacks some of the variables.

@@ -51,7 +51,7 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 		m.Source, m.Target = args[0], args[1]
 		m.KeepIsDefault = !cmd.Flags().Changed("keep")
 		m.OnLowerKeep = func(old int) {
-			warnf(cmd, "%s had --keep %d; this round deletes all but the last %d of its snapshots", m.Target, old, m.Keep)
+			warnf(cmd, "%s has kept %d rounds; this one deletes all but the last %d", m.Target, old, m.Keep)
 		}
 		switch {
 		case m.Keep < 1 || m.Keep > snapsync.MaxKeep:

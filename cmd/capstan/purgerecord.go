@@ -41,7 +41,7 @@ func (n *nightly) addTo(cmd *cobra.Command) *cobra.Command {
 		}
 		return cobra.ExactArgs(1)(cmd, args)
 	}
-	every := jobfile.Flag{Setting: "EVERY", Name: "record-every", Optional: true}
+	every := jobfile.Flag{Setting: "EVERY", Name: "record-every", Default: "1d"}
 	n.job = addJobFlag(cmd, jobfile.Spec{Verb: cmd.Name(), Args: []string{"DIR"}, Flags: append(n.settings, every)})
 	exclusive(cmd, "--forget only removes a record", "forget", "record")
 	exclusive(cmd, "--forget only removes a record", "forget", "job")

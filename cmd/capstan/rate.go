@@ -65,7 +65,20 @@ func rateSetCmd() *cobra.Command {
 				return err
 			}
 		}
-		return rates.Set(ctx, w.env, s, bytes, ops)
+		old, err := rates.List(ctx, w.env)
+		if err != nil {
+			return err
+		}
+		if err := rates.Set(ctx, w.env, s, bytes, ops); err != nil {
+			return err
+		}
+		lifts := func(old uint64, next *uint64) bool { return old != 0 && next != nil && *next == 0 }
+		for _, had := range old {
+			if had.Subject == s && (lifts(had.Bytes, bytes) || lifts(had.Ops, ops)) {
+				warnf(cmd, "0 lifts a limit; %s had --bytes %d --ops %d", name, had.Bytes, had.Ops)
+			}
+		}
+		return nil
 	})
 }
 

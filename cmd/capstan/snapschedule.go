@@ -79,6 +79,9 @@ func replaceSchedule(cmd *cobra.Command, dir string, want wire.SnapSchedule) err
 	case old.EverySeconds == 0 && len(earlier) > int(want.Last):
 		warnf(cmd, "%s has %d snapshots of an earlier schedule; the cluster deletes those that the new one does not retain", dir, len(earlier))
 	}
+	if old.EverySeconds != 0 && want.Expendable && !old.Expendable {
+		warnf(cmd, "with --expendable, the cluster deletes even the retained snapshots while space is short")
+	}
 	return nil
 }
 

@@ -227,7 +227,13 @@ func volumeResizeCmd() *cobra.Command {
 		if err != nil {
 			return volume.Info{}, err
 		}
-		return m.Resize(ctx, name, size, maxFiles())
+		limit := maxFiles()
+		old, oldErr := m.Get(ctx, name) // Resize has the better message for a failure
+		resized, err := m.Resize(ctx, name, size, limit)
+		if oldErr == nil && err == nil && old.MaxFiles != 0 && resized.MaxFiles == 0 {
+			warnf(cmd, "%s had a limit of %d files", name, old.MaxFiles)
+		}
+		return resized, err
 	})
 }
 

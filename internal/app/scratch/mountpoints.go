@@ -71,7 +71,8 @@ func (s *sweep) findSuspects(c *vfs.Call, tree Tree, top wire.Ino) error {
 	if tree.cluster != "" || s.exclude.whole != "" {
 		return nil
 	}
-	search := suspectSearch{call: c, top: top, treePath: path.Clean("/" + tree.Path), exists: map[place]bool{}}
+	search := suspectSearch{call: c, top: top, treePath: path.Clean("/" + tree.Path), exists: map[place]bool{},
+		tried: map[reading]bool{}}
 	for _, pattern := range s.exclude.patterns {
 		for _, x := range splitsOf(pattern) {
 			if err := search.examine(pattern, x); err != nil {
@@ -89,11 +90,18 @@ type place struct {
 	path string
 }
 
+// A reading is what makes two suspects act alike.
+type reading struct {
+	top, rest string
+	likely    bool
+}
+
 type suspectSearch struct {
 	call     *vfs.Call
 	top      wire.Ino
 	treePath string
 	exists   map[place]bool
+	tried    map[reading]bool
 	budget   exclude.Budget
 	found    []*suspect
 }
@@ -129,26 +137,41 @@ func (s *suspectSearch) examine(pattern string, x split) error {
 	// In the root, and after a wildcard, most paths match something.
 	telling := s.treePath != "/" && !firstInRoot && strings.Trim(x.rest[0], "*") != ""
 	covers, err := s.add(pattern, x, s.treePath, likely || telling)
-	if covers != nil && likely {
+	if covers != nil && (likely || x.isSpecific()) {
 		return covers.refusal()
 	}
-	if err != nil || s.treePath == "/" || firstInTree || firstInRoot {
+	if err != nil || s.treePath == "/" {
 		return err
 	}
-	_, err = s.add(pattern, x, "/", onHost && x.isSpecific()) // the clients may mount the tree itself
+	_, err = s.add(pattern, x, "/", onHost && x.isSpecific() && !firstInTree && !firstInRoot) // the clients may mount the tree itself
 	return err
 }
 
 // add makes a suspect for clients whose mount shows the tree at top. It returns one that would cover the whole tree.
 func (s *suspectSearch) add(pattern string, x split, top string, likely bool) (coversTree *suspect, _ error) {
+	mountRoot := s.call.Root().Ino
+	if top == "/" {
+		mountRoot = s.top
+	}
+	if !strings.ContainsAny(x.rest[0], wildcards+"{") {
+		if exists, err := s.has(mountRoot, x.rest[:1]); err != nil || !exists {
+			return nil, err
+		}
+	}
 	rest := "/" + path.Join(x.rest...)
-	if full := s.budget.Take(rest) != nil; full {
+	key := reading{top: top, rest: rest, likely: likely}
+	if s.tried[key] {
 		return nil, nil
+	}
+	if err := s.budget.Take(rest); err != nil {
+		return nil, fmt.Errorf("too many exclusions lead nowhere, such as %q: leave out their mountpoint, or remove those that "+
+			"are out of date", pattern)
 	}
 	found := &suspect{pattern: pattern, mountpoint: "/" + path.Join(x.point...), rest: exclude.List{{Text: pattern}}, likely: likely}
 	if covers, err := found.rest[0].AddPath(rest, top); covers || err != nil {
 		return found, err
 	}
+	s.tried[key] = true
 	s.found = append(s.found, found)
 	return nil, nil
 }

@@ -2,6 +2,7 @@ package scratch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
@@ -29,31 +30,42 @@ func findRecords(c *vfs.Call, top wire.Ino) (records, error) {
 	if keyPath := components(c.RootPath); len(keyPath) == 1 && keyPath[0] == ownrecords.Volumes {
 		r.volumes = root
 	}
-	trees := map[wire.Ino]bool{}
-	for _, name := range append(ownrecords.Trees(), ownrecords.Volumes) {
-		ino, f, err := permissionsOf(c, root, name)
-		switch {
+	if root == wire.RootIno {
+		volumes, _, err := permissionsOf(c, root, ownrecords.Volumes)
+		if err != nil && !inowalk.Gone(err) {
+			return r, fmt.Errorf("look for /%s: %w", ownrecords.Volumes, err)
+		}
+		r.volumes = volumes
+	}
+	for dir := top; dir != root && dir != wire.RootIno; { // the key reaches no higher
+		parent, err := c.Client.Lookup(c.K, dir, "..")
+		if err != nil {
+			return r, err
+		}
+		c.Hold(parent)
+		if parent.Ino == dir {
+			return r, errors.New("the directory is no longer below the root")
+		}
+		if err := refuseTree(c, parent.Ino, dir); err != nil {
+			return r, err
+		}
+		dir = parent.Ino
+	}
+	return r, nil
+}
+
+// refuseTree fails if dir is a tree of records.
+func refuseTree(c *vfs.Call, parent, dir wire.Ino) error {
+	for _, name := range ownrecords.Trees() {
+		switch ino, f, err := permissionsOf(c, parent, name); {
 		case inowalk.Gone(err):
 		case err != nil:
-			return r, fmt.Errorf("look for /%s: %w", name, err)
-		case name == ownrecords.Volumes && root == wire.RootIno:
-			r.volumes = ino
-		case ownrecords.IsTree(root == wire.RootIno, name, f):
-			trees[ino] = true
+			return fmt.Errorf("look for %s: %w", name, err)
+		case ino == dir && ownrecords.IsTree(parent == wire.RootIno, name, f):
+			return errOwnRecords
 		}
 	}
-	if len(trees) == 0 {
-		return r, nil
-	}
-	inside := false
-	_, err := anyAbove(c, top, func(dir wire.Ino) bool {
-		inside = trees[dir]
-		return inside || dir == root // the key reaches no higher
-	})
-	if inside {
-		return r, errOwnRecords
-	}
-	return r, err
+	return nil
 }
 
 // includes reports whether an entry is a record, or a tree of records. The directory of a volume is entered.

@@ -74,7 +74,7 @@ func (t *tree) recordFor(dir string) (record, error) {
 	if dir == "/" {
 		return record{}, fmt.Errorf("%w path: the root cannot be adopted, since its key would reach everything", ErrInvalid)
 	}
-	if ownrecords.InTree(dir) {
+	if ownrecords.MayBeInTree(dir) {
 		return record{}, fmt.Errorf("%w path %q: %w, which no volume may reach", ErrInvalid, dir, ownrecords.ErrReserved)
 	}
 	ino, err := t.findDir(dir)

@@ -56,6 +56,11 @@ func Holding(fromRoot string) string {
 // InTree reports whether a path from the root names a tree, or leads into one.
 func InTree(fromRoot string) bool { return slices.Contains(Trees(), Holding(fromRoot)) }
 
+// MayBeInTree is InTree, but also true for a path that may lead into the tree of a gateway whose key has a path.
+func MayBeInTree(fromRoot string) bool {
+	return InTree(fromRoot) || slices.Contains(strings.Split(path.Clean("/"+fromRoot), "/"), S3)
+}
+
 // Check returns ErrUntrusted unless an inode may be used for records. fromRoot is Volumes, or lies in a
 // tree. Root may open Volumes to others, because the monitors' keys vouch for the records there.
 func Check(fromRoot string, f perm.File, fileType uint32) error {

@@ -7,23 +7,38 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 )
 
+// exclusionLine matches a line that is meant to exclude something, whatever else is wrong with it.
+var exclusionLine = regexp.MustCompile(`(?m)^[^#;\n]*` + Options + `.*--exclude`)
+
+// checkExclusions fails if the drop-ins have exclusions, and the job gets none. systemd skips a line in the wrong
+// section or with a misspelt key, and lets a later drop-in or file replace a value.
+func (u Unit) checkExclusions(options []string) error {
+	excludes := func(word string) bool { return strings.HasPrefix(word, "--exclude") }
+	if u.excludingFile == "" || slices.ContainsFunc(options, excludes) || slices.ContainsFunc(u.start, excludes) {
+		return nil
+	}
+	return fmt.Errorf("%s has an exclusion that does not reach the job: set %s in one place, best in the job's file",
+		u.excludingFile, Options)
+}
+
 // readDropIns adds the unit's further files of settings to its environment. It returns the first slip by which
 // systemd would drop one of the job's settings. Lines that concern other programs are left alone.
 func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 	for _, path := range u.dropIns {
-		slip = cmp.Or(slip, withText(path, s.checkDropIn))
+		slip = cmp.Or(slip, withText(u, path, s.checkDropIn))
 	}
 	for _, pattern := range u.environmentFiles {
 		paths, err := filepath.Glob(pattern)
 		slip = cmp.Or(slip, err)
 		for _, path := range slices.DeleteFunc(paths, func(path string) bool { return path == jobFile }) {
-			slip = cmp.Or(slip, withText(path, func(text string) error { return s.addFile(u, text) }))
+			slip = cmp.Or(slip, withText(u, path, func(text string) error { return s.addFile(u, text) }))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(u.environment)) {
@@ -34,13 +49,16 @@ func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 	return slip
 }
 
-func withText(path string, use func(text string) error) error {
+func withText(u *Unit, path string, use func(text string) error) error {
 	text, err := smallfile.Read(path, maxMiB)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
+	}
+	if exclusionLine.Match(text) {
+		u.excludingFile = path
 	}
 	if err := use(string(text)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)

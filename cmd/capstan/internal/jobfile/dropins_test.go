@@ -18,6 +18,8 @@ func TestNoSlipInADropInDropsAnExclusion(t *testing.T) {
 		{name: "misspelt in a file", file: `OPTS="--exclude envs"`, refusal: "call it CAPSTAN_OPTS"},
 		{name: "repeated", dropIn: keep + "Environment=CAPSTAN_OPTS=--empty-dirs", refusal: "set it once"},
 		{name: "repeated in a file", file: "CAPSTAN_OPTS=--exclude=envs\nCAPSTAN_OPTS=-q", refusal: "set it once"},
+		{name: "skipped by systemd", dropIn: `Enviroment="CAPSTAN_OPTS=--exclude envs"`, refusal: "does not reach the job"},
+		{name: "replaced by a file", dropIn: keep, shown: keep, file: "CAPSTAN_OPTS=-q", refusal: "does not reach the job"},
 		{name: "unquoted", dropIn: "Environment=CAPSTAN_OPTS=-q \\\n --exclude=envs", refusal: "one pair of quotes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -27,7 +27,7 @@ const (
 var (
 	// ofAnyProgram matches the variables of the Go runtime and the C library.
 	ofAnyProgram = regexp.MustCompile(`^(GO(GC|MAXPROCS|MEMLIMIT|DEBUG|TRACEBACK)|TZ|LANG|LC_[A-Z]+|TMPDIR|HOME|PATH)$`)
-	reference    = regexp.MustCompile(`\$\{?([A-Z_]+)`)
+	reference    = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
 )
 
 // Flag is a setting that stands for a flag.
@@ -83,9 +83,9 @@ func (s Spec) Read(path string, getenv func(string) string) (Job, error) {
 	}
 	job, problems := s.interpret(string(text), getenv)
 	job.Path = path
-	switch {
-	case s.Unit.slip != nil:
-		return job, s.Unit.slip
+	switch slip := cmp.Or(s.Unit.slip, s.Unit.checkExclusions(job.Options)); {
+	case slip != nil:
+		return job, slip
 	case len(problems) == 0:
 		return job, nil
 	case missing:

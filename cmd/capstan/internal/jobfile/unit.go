@@ -20,9 +20,11 @@ type Unit struct {
 	environment map[string]string
 	uses        map[string]bool // the variables in its commands
 	directory   string
+	start       []string // the words of ExecStart
 
 	dropIns, environmentFiles []string
-	slip                      error // in those, by which systemd drops a setting
+	slip                      error  // in those, by which systemd drops a setting
+	excludingFile             string // one of those that has an exclusion
 }
 
 // AskSystemd describes the unit of a job. That is empty for a job that is given as a file, and without systemd.
@@ -71,6 +73,9 @@ func parseUnit(text string) (Unit, error) {
 			}
 		case "WorkingDirectory":
 			u.directory = strings.TrimPrefix(value, "!")
+		case "ExecStart":
+			u.start = append(u.start, strings.Fields(value)...)
+			fallthrough
 		default:
 			for _, used := range reference.FindAllStringSubmatch(value, -1) {
 				u.uses[used[1]] = true
@@ -78,6 +83,17 @@ func parseUnit(text string) (Unit, error) {
 		}
 	}
 	return u, nil
+}
+
+// StartFlags lists the long flags of the unit's command, without their dashes and values.
+func (u Unit) StartFlags() (names []string) {
+	for _, word := range u.start {
+		if flag, isFlag := strings.CutPrefix(word, "--"); isFlag {
+			name, _, _ := strings.Cut(flag, "=")
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // absolute counts a path from where the unit runs, so that a preview means the same files as the timer.

@@ -8,14 +8,14 @@ import (
 func TestTheUnitCompletesTheFile(t *testing.T) {
 	unit, err := parseUnit(`Environment=EVERY=1d "CAPSTAN_OPTS=--exclude-from keep"
 WorkingDirectory=/etc/site
-ExecStopPost={ path=/bin/echo ; argv[]=/bin/echo mail to ${MAILTO} ; ignore_errors=no }
+ExecStopPost={ path=/bin/echo ; argv[]=/bin/echo mail to ${MAILTO} ${S3_URL} ; ignore_errors=no }
 `)
 	if err != nil {
 		t.Fatal(err)
 	}
 	spec := Spec{Args: []string{"DIR"}, Flags: []Flag{{Setting: "EVERY", Name: "every", Default: "1d"}}, Unit: unit}
 	unset := func(string) string { return "" }
-	job, problems := spec.interpret("DIR=/scratch\nEVERY=7d\nMAILTO=ops\n", unset)
+	job, problems := spec.interpret("DIR=/scratch\nEVERY=7d\nMAILTO=ops\nS3_URL=x\n", unset)
 	if len(problems) > 0 || !slices.Equal(job.Options, []string{"--exclude-from", "/etc/site/keep"}) {
 		t.Errorf("the options are %q, with the problems %v", job.Options, problems)
 	}

@@ -63,25 +63,25 @@ func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
 	return done, errors.Join(err, ctx.Err(), parent.Fsync())
 }
 
-// checkNoRecords refuses /volumes, and a directory in one of the trees of records at the root.
+// checkNoRecords refuses /volumes, and a directory in a tree of records.
 func checkNoRecords(dir *node) error {
-	var below nofollow.ID // the ancestor before the root
+	var below nofollow.ID // the ancestor before above
 	for above := range ancestors(dir) {
-		if wire.Ino(above.Ino) != wire.RootIno {
-			below = above.ID()
-			continue
-		}
+		isRoot := wire.Ino(above.Ino) == wire.RootIno
 		for _, name := range append(ownrecords.Trees(), ownrecords.Volumes) {
 			st, err := above.StatEntry(name)
-			if err != nil && !errors.Is(err, unix.ENOENT) {
+			if isRoot && err != nil && !errors.Is(err, unix.ENOENT) {
 				return nofollow.Wrap("/"+name, err)
 			}
-			isVolumes := name == ownrecords.Volumes && st.Uid == 0 && st.Ino == dir.Ino
-			if isVolumes || st.Ino == below.Ino && ownrecords.IsTree(true, name, perm.File{Mode: st.Mode, UID: st.Uid}) {
+			isVolumes := isRoot && name == ownrecords.Volumes && st.Uid == 0 && st.Ino == dir.Ino
+			if isVolumes || st.Ino == below.Ino && ownrecords.IsTree(isRoot, name, perm.File{Mode: st.Mode, UID: st.Uid}) {
 				return fmt.Errorf("%w, which this command never deletes", ownrecords.ErrReserved)
 			}
 		}
-		break
+		if isRoot {
+			break
+		}
+		below = above.ID()
 	}
 	return nil
 }

@@ -224,20 +224,23 @@ func (r *round) finish(next Snapshot) error {
 }
 
 // retained returns how many rounds the target keeps. A round by hand that lacks the service's --keep must not
-// delete those. Without a note, the rounds that the target has stand in for it.
+// delete those.
 func (r *round) retained() (int, error) {
+	earlier, err := r.earlierKeep()
+	if err != nil || r.KeepIsDefault {
+		return earlier, err
+	}
+	if earlier > r.Keep && r.OnLowerKeep != nil {
+		r.OnLowerKeep(earlier)
+	}
+	return r.Keep, r.noteKeep(r.Keep)
+}
+
+// earlierKeep returns what earlier rounds were given. Without a note, the rounds that the target has stand in for it.
+func (r *round) earlierKeep() (int, error) {
 	note, err := readNote(r.target.node, keepNote)
-	noted, notNumber := strconv.Atoi(note)
-	switch {
-	case err != nil:
-		return 0, err
-	case !r.KeepIsDefault:
-		if noted > r.Keep && r.OnLowerKeep != nil {
-			r.OnLowerKeep(noted)
-		}
-		return r.Keep, r.noteKeep(r.Keep)
-	case notNumber == nil && noted >= 1:
-		return min(noted, MaxKeep), nil
+	if keep, notNumber := strconv.Atoi(note); err != nil || notNumber == nil && keep >= 1 {
+		return min(keep, MaxKeep), err
 	}
 	targets, err := r.target.history()
 	complete := targets.received(r.pair).where(func(n mirrorname.Name) bool { return !n.Incomplete })

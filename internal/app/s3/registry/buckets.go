@@ -78,7 +78,7 @@ func (r *Registry) checkDir(dir string) error {
 	if !path.IsAbs(dir) || !utf8.ValidString(dir) || vfs.CheckPath(dir) != nil {
 		return fmt.Errorf("%q is no absolute path in UTF-8", dir)
 	}
-	if ownrecords.InTree(dir) {
+	if ownrecords.MayBeInTree(dir) {
 		return fmt.Errorf("%q cannot be a bucket: %w", dir, ownrecords.ErrReserved)
 	}
 	c, err := r.session.BeginAs("s3 registry", perm.Assumed(0, 0))
