@@ -209,7 +209,8 @@ func (d disk) Submit(t *osd.Txn, done func(error)) {
 }
 
 func (d disk) Space() (total, used uint64) {
-	if total, used = d.MemStore.Space(); d.full.Load() {
+	total, used = d.MemStore.Space()
+	if d.full.Load() {
 		used = total / 100 * 97
 	}
 	return total, used

@@ -18,11 +18,17 @@ type Errors struct {
 	locksLost uint64
 	dataLost  uint64 // like locksLost
 
-	// Indexed says that programs may keep an index of the lost data in shared memory, as SQLite does for its
+	// indexed says that programs may keep an index of the lost data in shared memory, as SQLite does for its
 	// WAL. They would take what the file has instead for that data. So each fsync fails until all writers have
 	// closed the file, after which a database checks its log again.
-	Indexed bool
+	indexed bool
 }
+
+// MarkIndexed makes every fsync fail, because a program may have an index of the lost data.
+func (e *Errors) MarkIndexed() { e.indexed = true }
+
+// WritersClosed ends that.
+func (e *Errors) WritersClosed() { e.indexed = false }
 
 // Fail makes the open handles report a loss that the ledger has.
 func (in *Inode) Fail(why error) {

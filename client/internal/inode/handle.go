@@ -172,7 +172,7 @@ func (h *Handle) Mappers() []author.Author {
 // FsyncError returns the loss that no fsync of h has reported yet.
 func (h *Handle) FsyncError(o *op.Op) error {
 	in, losses := h.Inode, &h.Inode.table.Env.Losses
-	if h.errorsSeen >= in.Errors.seq && !in.Errors.Indexed {
+	if h.errorsSeen >= in.Errors.seq && !in.Errors.indexed {
 		return h.refusal()
 	}
 	h.errorsSeen = in.Errors.seq

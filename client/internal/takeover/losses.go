@@ -72,9 +72,10 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 		switch {
 		case saved.Unsynced:
 			n := r.lose(in, x)
-			in.Errors.Indexed = openForWriting(in) != 0 && slices.ContainsFunc(x.By, func(by author.Author) bool {
-				return holders.SharesMemory(processes.ProcessOf(by).Thread, r.state.Dev)
-			})
+			sharesMemory := func(by author.Author) bool { return holders.SharesMemory(processes.ProcessOf(by).Thread, r.state.Dev) }
+			if openForWriting(in) != 0 && slices.ContainsFunc(x.By, sharesMemory) {
+				in.Errors.MarkIndexed()
+			}
 			if len(x.By) > 0 { // version 0.6.0 has saved no writers
 				r.Env.Losses.Stop(n, openForWriting(in), processes, nil)
 			}
