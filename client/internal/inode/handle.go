@@ -176,7 +176,7 @@ func (h *Handle) FsyncError(o *op.Op) error {
 		return h.refusal()
 	}
 	h.errorsSeen = in.Errors.seq
-	if h.saved != nil {
+	if h.saved != nil && !in.Errors.indexed { // or a successor process could not tell that it is
 		h.saved.ErrorsSeen = h.errorsSeen
 	}
 	losses.Fsynced(in.Ino, o.Intent().By)

@@ -44,6 +44,7 @@ func (r *Resumption) recordLosses(o *op.Op, evicted bool) error {
 	r.Env.Losses.MirrorIn(r.state)
 	var processes author.Processes
 	r.recordLostData(&processes, evicted)
+	r.markIndexed(&processes)
 	for _, change := range r.unconfirmed() {
 		r.recordLostChange(o, &processes, change)
 	}
@@ -72,10 +73,6 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 		switch {
 		case saved.Unsynced:
 			n := r.lose(in, x)
-			sharesMemory := func(by author.Author) bool { return holders.SharesMemory(processes.ProcessOf(by).Thread, r.state.Dev) }
-			if openForWriting(in) != 0 && slices.ContainsFunc(x.By, sharesMemory) {
-				in.Errors.MarkIndexed()
-			}
 			if len(x.By) > 0 { // version 0.6.0 has saved no writers
 				r.Env.Losses.Stop(n, openForWriting(in), processes, nil)
 			}
@@ -88,6 +85,26 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 			x = loss.Entry{What: loss.Data, Ino: in.Ino, Path: in.Path(), Owner: saved.UID, Cause: errInherited,
 				FailsFsync: [3]wire.Ino{in.Ino}, FailsSyncs: true}
 			r.unnamed = append(r.unnamed, unnamedLoss{number: r.Env.Losses.Add(x), in: in})
+		}
+	}
+}
+
+// markIndexed finds the files whose lost data a program may have indexed in shared memory. Such a program has had
+// the file open for writing since before the loss, or has written to it.
+func (r *Resumption) markIndexed(processes *author.Processes) {
+	mark := func(in *inode.Inode, thread uint32) {
+		if holders.SharesMemory(thread, r.state.Dev) {
+			in.Errors.MarkIndexed()
+		}
+	}
+	for _, f := range r.state.Files.All() {
+		if in := r.Inodes.Get(f.Ino); f.Write && in != nil && f.ErrorsSeen < in.Errors.Seq() {
+			mark(in, f.Opener)
+		}
+	}
+	for _, w := range r.state.Writers.All() {
+		if in := r.Inodes.Get(w.Ino); openForWriting(in) != 0 && in.Unreported() != nil {
+			mark(in, processes.ProcessOf(author.Author(w.By)).Thread)
 		}
 	}
 }
