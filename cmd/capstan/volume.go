@@ -230,7 +230,7 @@ func volumeResizeCmd() *cobra.Command {
 		limit := maxFiles()
 		old, oldErr := m.Get(ctx, name) // Resize has the better message for a failure
 		resized, err := m.Resize(ctx, name, size, limit)
-		if oldErr == nil && err == nil && old.MaxFiles != 0 && resized.MaxFiles == 0 {
+		if lifted := oldErr == nil && err == nil && old.MaxFiles != 0 && resized.MaxFiles == 0; lifted && !cmd.Flags().Changed("json") {
 			warnf(cmd, "%s had a limit of %d files", name, old.MaxFiles)
 		}
 		return resized, err
