@@ -53,6 +53,15 @@ func TestAnUnconfirmedPGAwaitsItsFormerMembers(t *testing.T) {
 	w.wantAwaited()
 }
 
+func TestNoServerIsRemovedWithAnAwaitedOSD(t *testing.T) {
+	w := lastMember(t, &Finalize{Level7: true})
+	w.do(w.markAlone(wire.Version{Interval: 1, N: 7}))
+	l := &Leader{state: w.s}
+	if l.checkNotAwaited([]wire.OSDID{0}) != nil || l.checkNotAwaited([]wire.OSDID{0, 2}) == nil {
+		t.Error("only the disks of osd.1 and osd.2 may have a newer copy")
+	}
+}
+
 func TestFormerMembersAreForgottenOnceThePGIsWhole(t *testing.T) {
 	w := lastMember(t, &Finalize{Level7: true})
 	for _, id := range []int{1, 2} {

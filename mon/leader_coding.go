@@ -50,6 +50,9 @@ func (l *Leader) CheckShards(c Change) error {
 		osds = []wire.OSDID{c.ID}
 	case *ServerRemove:
 		osds = l.state.osdsOf(c.Name)
+		if err := l.checkNotAwaited(osds); err != nil {
+			return err
+		}
 	case *ServerStopDrained:
 		osds, advice = l.state.osdsOf(c.Servers...), "wait until they have moved"
 		needs = func(s *wire.CodingStat) bool { return holdsAny(s, osds) }
@@ -65,6 +68,18 @@ func (l *Leader) CheckShards(c Change) error {
 	default:
 		return refuse(EAGAIN, "pg %v needs shards on osd %v: %s", pg, osds, advice)
 	}
+}
+
+// checkNotAwaited refuses to give up an OSD that may have newer copies than the running ones (R13).
+func (l *Leader) checkNotAwaited(osds []wire.OSDID) error {
+	awaiting := l.state.OSD.AwaitingPGs()
+	for _, id := range osds {
+		if awaiting[id] > 0 {
+			return refuse(EAGAIN, "osd.%[1]d may have the newest copy of %[2]d PGs: start its server or, if its disk is dead, "+
+				"run `capstan osd rm %[1]d --force` first", id, awaiting[id])
+		}
+	}
+	return nil
 }
 
 // PoolCoding sums up the erasure coding of a pool. See wire.CodingStat for the figures.

@@ -48,7 +48,8 @@ func (m *Manager) reclaim() {
 		_, id := m.deleted.Take()
 		m.checking = true
 		m.Holds.Held(id, func(held bool) {
-			if row := m.Table.Get(id); held || row.State == wire.SnapTrimming {
+			_, unconfirmed := m.Env.AwaitedOSD() // the newer metadata may have a clone that holds it
+			if row := m.Table.Get(id); held || unconfirmed || row.State == wire.SnapTrimming {
 				m.entered(row)
 			} else {
 				m.edits = append(m.edits, edit{id: id, state: wire.SnapTrimming})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/mon"
@@ -222,6 +223,9 @@ func (r *Retirement) moveMonitors(ctx context.Context, v view) (string, error) {
 func (r *Retirement) empty(ctx context.Context, v view) (string, error) {
 	left := r.left(v)
 	if left.Replicas == 0 {
+		if why := v.whyAwaited(); why != "" {
+			return why + ": see `capstan health`", nil
+		}
 		coded, err := r.cluster.codedPGs(ctx, v)
 		return v.shardsLeft(coded), err
 	}
@@ -233,6 +237,15 @@ func (r *Retirement) empty(ctx context.Context, v view) (string, error) {
 		return fmt.Sprintf("%s; some may wait for osd.%d, which is down", text, id), nil
 	}
 	return text, nil
+}
+
+// whyAwaited says why the servers' disks may have data that the running primaries know nothing of, or is empty.
+func (v view) whyAwaited() string {
+	awaiting := v.osd.AwaitingPGs()
+	if id, ok := firstOSD(v.osd, v.osds(), func(o clustermap.OSD) bool { return awaiting[o.ID] > 0 }); ok {
+		return fmt.Sprintf("osd.%d may have the newest copy of %d PGs (PG_UNCONFIRMED)", id, awaiting[id])
+	}
+	return health.WhyShardsAreAwaited(v.osd)
 }
 
 // readBack waits until the new copies have been read.
