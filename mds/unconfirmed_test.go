@@ -2,6 +2,7 @@ package mds
 
 import (
 	"bytes"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -137,5 +138,15 @@ func TestAMoveOfOlderMetadataWaitsForItsConfirmation(t *testing.T) {
 	w.pass(60e9)
 	if w.objs[moved] != nil {
 		t.Error("the copy in the other pool stays after the confirmation")
+	}
+}
+
+func TestNoSnapshotIsTakenOfUnconfirmedData(t *testing.T) {
+	w := newCapWorld(t)
+	m := &clustermap.OSDMap{Pools: map[uint32]clustermap.Pool{1: {PGNum: 1}, 2: {PGNum: 1}}, OSDs: map[wire.OSDID]clustermap.OSD{0: {}},
+		PGs: map[wire.PGID]clustermap.PGConfig{{Pool: 2}: {Former: []clustermap.Former{{Since: 1}}}}}
+	w.step(Event{Kind: Maps, OSDMap: m})
+	if obstacle := w.r.snaps.admin.Leader.Obstacle(); !strings.Contains(obstacle, "osd.0 may have newer data") {
+		t.Errorf("the obstacle is %q", obstacle)
 	}
 }

@@ -3,6 +3,7 @@ package cut
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -51,9 +52,15 @@ func (l *Leader) Inactive() string {
 }
 
 // Obstacle says why no cut can begin, or returns "". An older table would give out the ids of snapshots again.
+// Older data would get into mirrors and backups, whose later rounds would see no change.
 func (l *Leader) Obstacle() string {
 	if osd, unconfirmed := l.Own.Env.AwaitedOSD(); unconfirmed {
 		return fmt.Sprintf("osd.%d may have newer metadata (PG_UNCONFIRMED)", osd)
+	}
+	if m := l.Own.Env.OSDMap; m != nil {
+		if awaited := slices.Sorted(maps.Keys(m.AwaitingPGs())); len(awaited) > 0 {
+			return fmt.Sprintf("osd.%d may have newer data (PG_UNCONFIRMED)", awaited[0])
+		}
 	}
 	return l.Inactive()
 }

@@ -28,7 +28,11 @@ func awaitedWarnings(om *clustermap.OSDMap, notes map[wire.OSDID]mon.OSDNote) (o
 	awaiting := om.AwaitingPGs()
 	for _, id := range slices.Sorted(maps.Keys(awaiting)) {
 		name := fmt.Sprintf("osd.%d", id)
-		out = append(out, warn("PG_UNCONFIRMED", name, endOfWait(id),
+		do := endOfWait(id)
+		if om.OSDs[id].Up {
+			do = fmt.Sprintf("wait until the copies of %s are compared; if this lasts and it runs a release before 0.7.0, upgrade it", name)
+		}
+		out = append(out, warn("PG_UNCONFIRMED", name, do,
 			"%d PGs have gone on with only restarted OSDs, and %s may have a newer copy", awaiting[id], name))
 	}
 	return out
