@@ -32,7 +32,8 @@ func (l *Ledger) Unreported(ino wire.Ino, born wire.Time) error {
 // Fsynced records that an fsync of an inode has failed for a caller.
 func (l *Ledger) Fsynced(ino wire.Ino, caller author.Author) {
 	l.endUnreported(ino, func(r *record) bool {
-		r.ToldUser = r.ToldUser || !r.Merged && r.isOwn(caller)
+		// A program in another session of that user may not pass the error on.
+		r.ToldUser = r.ToldUser || !r.Merged && r.author().Resembles(caller)
 		return true
 	})
 }

@@ -76,6 +76,16 @@ func TestSyncFailsUntilTheUserIsToldAndTheSessionHasEnded(t *testing.T) {
 	}
 }
 
+func TestAnFsyncOfAnotherSessionDoesNotReplaceTheErrorOfASync(t *testing.T) {
+	loser, end := startSession(t)
+	l := newLedger()
+	loseData(l, 7, loser)
+	end()
+	l.Sweep()
+	l.Fsynced(7, author.Author{UID: loser.UID, Session: loser.Session + 1})
+	expectSync(t, "the user's first sync", l.Vouch(user(1), true), true)
+}
+
 func TestAcceptanceEndsEveryEffectButTheListing(t *testing.T) {
 	loser, end := startSession(t)
 	defer end()

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -213,11 +214,11 @@ func (r *reclaim) loseLocks(f *strandedFile) {
 	in := f.in
 	var lockers []author.Author
 	for l := range in.Locks.All() {
-		holders := in.EnsureHolders().Lose(r.search, in.Ino, l)
-		for _, holder := range holders {
+		losers := in.EnsureHolders().Lose(r.search, in.Ino, l)
+		for _, holder := range losers {
 			r.cuts.AddLock(holder)
 		}
-		lockers = append(lockers, holders[0])
+		lockers = append(lockers, losers[0])
 		r.spreadDue = true
 	}
 	if in.IsFile() && !in.Use.Opens().Any() { // no close will come
@@ -230,6 +231,26 @@ func (r *reclaim) loseLocks(f *strandedFile) {
 	}
 	r.Env.Losses.Add(loss.Entry{What: loss.Locks, Ino: in.Ino, Path: f.path, Owner: in.LockUID, By: slices.Compact(lockers), Cause: op.ErrLost})
 	r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: the file's locks are lost")
+}
+
+// markIfIndexed looks for a writer that may have indexed a file's lost data in shared memory.
+func (r *reclaim) markIfIndexed(in *inode.Inode, writers []author.Author) {
+	state := r.Env.State
+	if state == nil || in.Use.Opens().Write == 0 {
+		return
+	}
+	var threads []uint32
+	for _, by := range writers {
+		threads = append(threads, r.processes.ProcessOf(by).Thread)
+	}
+	for _, f := range state.Files.All() {
+		if f.Ino == in.Ino && f.Write {
+			threads = append(threads, f.Opener)
+		}
+	}
+	if slices.ContainsFunc(threads, func(thread uint32) bool { return holders.SharesMemory(thread, state.Dev) }) {
+		in.Errors.MarkIndexed()
+	}
 }
 
 func (r *reclaim) loseData(f *strandedFile) {
@@ -255,6 +276,7 @@ func (r *reclaim) loseData(f *strandedFile) {
 		in.Errors.LoseData(r.life)
 		in.Blocks.Forget()
 		work.number = in.Lose(x)
+		r.markIfIndexed(in, x.By)
 		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Uint64("bytes", x.Bytes).
 			Msg("buffered writes are lost: fsync and close say so")
 	default:
