@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/monc"
@@ -103,6 +104,9 @@ func isRetired(ctx context.Context, mons *monc.Client, id wire.OSDID) (bool, err
 	o, known := m.OSDs[id]
 	if !known || o.Reweight != 0 {
 		return !known && m.Epoch != 0, nil
+	}
+	if m.AwaitingPGs()[id] > 0 || health.WhyShardsAreAwaited(m) != "" { // its disk may have more than the primaries know
+		return false, nil
 	}
 	for _, pg := range m.PGs {
 		if slices.ContainsFunc(slices.Concat(pg.InSync, pg.Learners), func(mb clustermap.Member) bool { return mb.ID == id }) {
