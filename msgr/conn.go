@@ -334,20 +334,20 @@ func (c *Conn) Close() {
 		c.mu.Unlock()
 		return
 	}
+	l := c.link
+	if c.opt.DiscardAtDeath { // before the goodbye, whose answer makes the reader close the socket
+		l.discardAtClose(false)
+	}
 	if c.sess != nil && !c.ended {
 		c.sess.goodbye(c)
 	}
 	c.closed = true
-	l := c.link
 	c.mu.Unlock()
 	c.Flush()
 	if c.sess != nil {
 		c.sess.cancel()
 	}
 	if l != nil {
-		if c.opt.DiscardAtDeath {
-			l.discardAtClose(false)
-		}
 		c.breakLink(l, ErrClosed)
 	} else if c.sess != nil && !c.sess.dialed {
 		go c.finish(ErrClosed) // nobody reads; the handler may hold its lock just now
