@@ -151,7 +151,7 @@ func TestTheClientChecksWhatAKernelWithAnOldModeHasAllowed(t *testing.T) {
 			return c.ConfirmSetattr(o, in, wire.SetMtimeNow)
 		},
 	}
-	for _, call := range calls {
+	for name, call := range calls {
 		for refusal, ids := range map[error]op.Idmapped{syscall.EACCES: nil, syscall.ESTALE: unreachable{}} {
 			run(t, 0, func(w *ct.World, c *permission.Checker) {
 				in := w.Cache(owned(7, owner, 0o777))
@@ -165,7 +165,11 @@ func TestTheClientChecksWhatAKernelWithAnOldModeHasAllowed(t *testing.T) {
 				w.Go(in, use).Ends(refusal)
 
 				w.Caller.Kernel = idmapped{w: w} // this kernel takes the mode, and so refuses the call itself
-				w.Go(in, use).Ends(nil)
+				var want error
+				if name == "touch" && ids == nil { // the kernel may have let a former owner pass
+					want = refusal
+				}
+				w.Go(in, use).Ends(want)
 				w.Noted("refresh 7")
 			})
 		}
