@@ -41,7 +41,7 @@ func (r *reclaim) postponeDeletion(o *op.Op, last *lastDeletions, s step) bool {
 // stillNames reports whether the name in a deletion leads to the inode that the program has deleted.
 func (r *reclaim) stillNames(o *op.Op, ch *strandedChange) bool {
 	req := ch.call.Req
-	return r.leadsTo(o, ch.rank, place{entryName{req.Ino, req.Name}, req.GivenIno})
+	return r.leadsTo(o, ch.rank, place{entryName{req.Ino, req.Name}, req.GivenIno}, wire.ReqReclaim)
 }
 
 // finishDeletions follows all other steps. A refusal comes too late for a cut, so it withholds the deletion.

@@ -82,7 +82,8 @@ func (r *reclaim) isRescued(o *op.Op, m *moves, ch *strandedChange) bool {
 
 // leftAt goes by the directory's ctime, which a move sets.
 func (r *reclaim) leftAt(o *op.Op, origin *evictedSession, p place) (latest wire.Time) {
-	if r.leadsTo(o, origin, p) {
+	// A rank refuses a reclaim after any change of the directory, and a lookup without a flag would end the reclaim.
+	if r.leadsTo(o, origin, p, wire.ReqReplay) {
 		return wire.Time{}
 	}
 	getattr := r.newCall(&wire.Request{Op: wire.OpGetattr, Ino: p.ino, Mask: inode.StatMask}, func(m *wire.Reply) {
@@ -97,8 +98,8 @@ func (r *reclaim) leftAt(o *op.Op, origin *evictedSession, p place) (latest wire
 }
 
 // leadsTo reports whether the rank has that inode under that name.
-func (r *reclaim) leadsTo(o *op.Op, origin *evictedSession, p place) (same bool) {
-	ask := &wire.Request{Op: wire.OpLookup, Flags: wire.ReqReclaim, Ino: p.dir, Name: p.name}
+func (r *reclaim) leadsTo(o *op.Op, origin *evictedSession, p place, flags wire.ReqFlags) (same bool) {
+	ask := &wire.Request{Op: wire.OpLookup, Flags: flags, Ino: p.dir, Name: p.name}
 	lookup := r.newCall(ask, func(m *wire.Reply) {
 		same = m.Target != nil && m.Target.Ino == p.ino || m.Far != nil && m.Far.Ino == p.ino
 	})
