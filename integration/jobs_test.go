@@ -64,7 +64,7 @@ func TestLoadAndLocksHaveTheNamesOfJobs(t *testing.T) {
 	startJob(44, scriptOf(1002, b+"/scratch", `until [ -e "$1/held" ]; do sleep 0.1; done; flock "$1/lock" true`))
 
 	saysEventually(t, c, []string{"slurm:43", "slurm:44"}, "locks", a+"/scratch/lock")
-	saysEventually(t, c, []string{"in job slurm:43"}, "why")
+	saysEventually(t, c, []string{"holds the file lock (job slurm:43)"}, "why")
 	testkit.Await(t, "a row for each job", func() bool {
 		var frame printed.Frame
 		must(t, json.Unmarshal([]byte(c.Must("top", "--by", "job", "--json")), &frame))

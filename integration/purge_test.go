@@ -94,7 +94,7 @@ func TestPurgeCommand(t *testing.T) {
 		"no symbolic link":  {mnt + "/link/d", "--unused=1ms"},
 		"the path without":  {"--direct", "/link/", "--unused=1ms"},
 		"not a directory":   {mnt + "/other/f", "--unused=1ms"},
-		"no such file":      {"--direct", "", "--unused=1ms"},
+		"is empty":          {"--direct", "", "--unused=1ms"},
 		"not on a Capstan":  {t.TempDir(), "--unused=1ms"},
 		"outside the path":  {mnt + "/other", "--unused=1ms", "--conf", tenant},
 		"of the key, /s":    {"--direct", "/d", "--unused=1ms", "--conf", tenant},
