@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/mon"
 )
 
 // word is one command of the monitors: words of ours, words of theirs.
@@ -41,7 +43,9 @@ func monWords(use, short string, words []word) *cobra.Command {
 				}
 				warning := ""
 				if w.caution != nil {
-					if warning, err = w.caution(cmd.Context(), env, args); err != nil {
+					warning, err = w.caution(cmd.Context(), env, args)
+					// After a refusal the command itself is sent, so that the audit log has it.
+					if _, refused := errors.AsType[*mon.Refused](err); err != nil && !refused {
 						return err
 					}
 				}
