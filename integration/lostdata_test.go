@@ -239,16 +239,16 @@ func TestNoSyncVouchesForTheMappingOfADaemon(t *testing.T) {
 func TestFsyncKeepsFailingWhereLostDataMayBeIndexed(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
-	sh(t, s.mnt, `truncate -s 1M index log; sync index log`)
+	sh(t, s.mnt, `truncate -s 1M index db-wal; sync index db-wal`)
 	index, err := os.OpenFile(s.mnt+"/index", os.O_RDWR, 0)
 	must(t, err)
 	shared, err := unix.Mmap(int(index.Fd()), 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	must(t, errors.Join(err, index.Close()))
 	defer func() { must(t, unix.Munmap(shared)) }()
-	log, err := os.OpenFile(s.mnt+"/log", os.O_RDWR, 0)
+	log, err := os.OpenFile(s.mnt+"/db-wal", os.O_RDWR, 0)
 	must(t, err)
 
-	sh(t, s.mnt, `setsid -w sh -c 'seq 9999 1<>log'`)
+	sh(t, s.mnt, `setsid -w sh -c 'seq 9999 1<>db-wal'`)
 	s.crash(t)
 	for _, next := range []func(*testing.T){func(*testing.T) {}, s.takeOver, s.crash} {
 		failsWith(t, "fsync", log.Sync(), unix.EIO)
@@ -256,9 +256,9 @@ func TestFsyncKeepsFailingWhereLostDataMayBeIndexed(t *testing.T) {
 	}
 	failsWith(t, "fsync", log.Sync(), unix.EIO)
 	must(t, unless(log.Close(), unix.EIO))
-	saysEventually(t, c, []string{"/log"}, "lost", "--accept", s.mnt)
+	saysEventually(t, c, []string{"/db-wal"}, "lost", "--accept", s.mnt)
 	testkit.Await(t, "an fsync after the last close", func() error {
-		again, err := os.OpenFile(s.mnt+"/log", os.O_RDWR, 0)
+		again, err := os.OpenFile(s.mnt+"/db-wal", os.O_RDWR, 0)
 		must(t, err)
 		return errors.Join(again.Sync(), again.Close())
 	})

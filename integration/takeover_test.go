@@ -317,8 +317,7 @@ func TestRestartAfterKill(t *testing.T) {
 	s.crash(t)
 	expectErrno(t, "fsync of lost data", lost.Sync(), syscall.EIO)
 	expectErrno(t, "fsync of a file that was closed", openWith(t, s.mnt+"/own/closed", "").Sync(), syscall.EIO)
-	expectErrno(t, "another fsync, by a process with a shared mapping", lost.Sync(), syscall.EIO)
-	must(t, synced.Sync())
+	must(t, errors.Join(lost.Sync(), synced.Sync()))
 	check()
 	shellIn(t, s.other, "", `test "$(cat lost synced)" = keptkept`)
 	if fenced := s.Must("blocklist", "ls"); !strings.Contains(fenced, old.Client) {

@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -236,7 +237,7 @@ func (r *reclaim) loseLocks(f *strandedFile) {
 // markIfIndexed looks for a writer that may have indexed a file's lost data in shared memory.
 func (r *reclaim) markIfIndexed(in *inode.Inode, writers []author.Author) {
 	state := r.Env.State
-	if state == nil || in.Use.Opens().Write == 0 {
+	if state == nil || in.Use.Opens().Write == 0 || !strings.HasSuffix(in.Location().Name, "-wal") {
 		return
 	}
 	var threads []uint32

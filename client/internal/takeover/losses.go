@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
@@ -44,7 +45,7 @@ func (r *Resumption) recordLosses(o *op.Op, evicted bool) error {
 	r.Env.Losses.MirrorIn(r.state)
 	var processes author.Processes
 	r.recordLostData(&processes, evicted)
-	r.markIndexed(&processes)
+	r.markIndexed()
 	for _, change := range r.unconfirmed() {
 		r.recordLostChange(o, &processes, change)
 	}
@@ -89,22 +90,16 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 	}
 }
 
-// markIndexed finds the files whose lost data a program may have indexed in shared memory. Such a program has had
-// the file open for writing since before the loss, or has written to it.
-func (r *Resumption) markIndexed(processes *author.Processes) {
-	mark := func(in *inode.Inode, thread uint32) {
-		if holders.SharesMemory(thread, r.state.Dev) {
-			in.Errors.MarkIndexed()
-		}
-	}
+// markIndexed finds the write-ahead logs of SQLite, whose lost data a program may have indexed in shared memory.
+// Such a program has had the file open for writing since before the loss.
+func (r *Resumption) markIndexed() {
 	for _, f := range r.state.Files.All() {
-		if in := r.Inodes.Get(f.Ino); f.Write && in != nil && f.ErrorsSeen < in.Errors.Seq() {
-			mark(in, f.Opener)
+		in := r.Inodes.Get(f.Ino)
+		if in == nil || !f.Write || f.ErrorsSeen >= in.Errors.Seq() || !strings.HasSuffix(f.Name.String(), "-wal") {
+			continue
 		}
-	}
-	for _, w := range r.state.Writers.All() {
-		if in := r.Inodes.Get(w.Ino); openForWriting(in) != 0 && in.Unreported() != nil {
-			mark(in, processes.ProcessOf(author.Author(w.By)).Thread)
+		if holders.SharesMemory(f.Opener, r.state.Dev) {
+			in.Errors.MarkIndexed()
 		}
 	}
 }
