@@ -31,7 +31,9 @@ func newFleet(t *testing.T) *fleet {
 	}
 	for id, name := range fleetNames {
 		in := monitorOf(name)
-		f.mons = append(f.mons[:min(id, len(f.mons))], in)
+		if id >= len(f.mons) {
+			f.mons = append(slices.Clip(f.mons), in) // the running monitors read the old list
+		}
 		f.commit(&mon.ServerRegister{Named: true, Server: mon.Server{ID: name, Name: name, Addr: in.Addr, RaftAddr: in.RaftAddr,
 			Started: true, Disks: []mon.Disk{{Key: name, OSD: wire.OSDID(id)}}}})
 		f.commit(&mon.OSDBoot{Level: wire.CurrentLevel, OSDBoot: wire.OSDBoot{ID: wire.OSDID(id), UUID: wire.UUID{9, byte(id)},

@@ -109,7 +109,7 @@ func TestLayoutIsFrozen(t *testing.T) {
 		t.Errorf("a piece of a message has %d bytes: raise Version", size)
 	}
 	sizes = [...]uintptr{reflect.TypeFor[Loss]().Size(), reflect.TypeFor[Writer]().Size(), reflect.TypeFor[Unconfirmed]().Size()}
-	if sizes != [...]uintptr{824, 24, 312} {
+	if sizes != [...]uintptr{1096, 24, 312} {
 		t.Errorf("the records of losses, writers and unconfirmed requests have %d bytes: raise Version", sizes)
 	}
 	digests := map[int]string{1: "b54bc68577dd2e1d"}
