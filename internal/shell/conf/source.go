@@ -90,6 +90,12 @@ func MisspeltVariables(environment []string) (problems []string) {
 	return problems
 }
 
+// CheckVariable returns the error that ApplyEnvironment would have for one variable.
+func CheckVariable(name, value string) error {
+	values := map[string]string{name: value}
+	return Default().ApplyEnvironment(func(name string) string { return values[name] })
+}
+
 // ApplyEnvironment sets the shared settings that have a variable, such as CAPSTAN_LOG_LEVEL.
 func (c *Config) ApplyEnvironment(getenv func(string) string) error {
 	for i := range Knobs {

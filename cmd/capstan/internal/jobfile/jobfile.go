@@ -22,12 +22,16 @@ const (
 	maxMiB = 1
 	// Options is the setting that holds further flags.
 	Options = "CAPSTAN_OPTS"
+
+	memoryLimit = "GOMEMLIMIT"
 )
 
 var (
 	// ofAnyProgram matches the variables of the Go runtime and the C library.
 	ofAnyProgram = regexp.MustCompile(`^(GO(GC|MAXPROCS|MEMLIMIT|DEBUG|TRACEBACK)|TZ|LANG|LC_[A-Z]+|TMPDIR|HOME|PATH)$`)
 	reference    = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
+	// memorySize matches the values of memoryLimit with which the Go runtime starts.
+	memorySize = regexp.MustCompile(`^(|off|\d{1,18}B?|\d{1,15}KiB|\d{1,12}MiB|\d{1,9}GiB|\d{1,6}TiB)$`)
 )
 
 // Flag is a setting that stands for a flag.
@@ -98,6 +102,7 @@ func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) 
 	settings, problems := parse(text)
 	values, conflicts := s.merge(settings, getenv)
 	problems = append(problems, conflicts...)
+	problems = append(problems, clearBadVariables(values)...)
 	job := Job{Variables: maps.Clone(values), Runtime: maps.Clone(values)}
 	maps.DeleteFunc(job.Runtime, func(name, _ string) bool { return !ofAnyProgram.MatchString(name) })
 	maps.DeleteFunc(job.Variables, func(name, _ string) bool { return !conf.IsVariable(name) })
@@ -132,6 +137,21 @@ func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) 
 	return job, problems
 }
 
+// clearBadVariables empties the variables that would keep the command from recording its failure.
+func clearBadVariables(values map[string]string) (problems []error) {
+	if text := values[memoryLimit]; !memorySize.MatchString(text) {
+		problems = append(problems, fmt.Errorf("$%s: %.80q is not a size such as 512MiB or 2GiB", memoryLimit, text))
+		values[memoryLimit] = ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if err := conf.CheckVariable(name, values[name]); err != nil {
+			problems = append(problems, err)
+			values[name] = ""
+		}
+	}
+	return problems
+}
+
 // merge returns the value of each name, and the lines that would have no effect or another than meant.
 func (s Spec) merge(settings []setting, getenv func(string) string) (values map[string]string, problems []error) {
 	last := map[string]setting{}
@@ -143,7 +163,8 @@ func (s Spec) merge(settings []setting, getenv func(string) string) (values map[
 	}
 	values = map[string]string{}
 	for name, value := range s.Unit.environment {
-		if conf.IsVariable(name) { // such as CAPSTAN_CONF: a run by hand must reach the timer's cluster
+		// A run by hand must reach the timer's cluster. The unit itself starts without a memory limit.
+		if conf.IsVariable(name) || name == memoryLimit {
 			values[name] = value
 		}
 	}

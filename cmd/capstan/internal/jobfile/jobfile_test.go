@@ -39,6 +39,8 @@ func TestAFileReadsAsInSystemd(t *testing.T) {
 func TestEveryLineMustHaveItsEffect(t *testing.T) {
 	for text, want := range map[string]string{
 		"DIR=/s\nUNUSED=":                               "line 2: UNUSED is empty",
+		"DIR=/s\nGOMEMLIMIT=2G":                         `"2G" is not a size`,
+		"DIR=/s\nCAPSTAN_LOG_LEVEL=quiet":               "$CAPSTAN_LOG_LEVEL: ",
 		"UNUSED=30d":                                    "DIR is not set",
 		"CAPSTAN_OPTS=--empty-dirs\n--exclude a":        `line 2: "--exclude a" is no setting`,
 		"CAPSTAN_OPT=--exclude a":                       "CAPSTAN_OPT is no setting of this file, which has DIR, UNUSED, CAPSTAN_OPTS",
