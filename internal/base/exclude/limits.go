@@ -23,15 +23,15 @@ type Budget struct{ patterns, wildcards, wildcardBytes int }
 // ErrTooMany is the error of a Budget that is used up.
 var ErrTooMany = errors.New("there are too many patterns")
 
-// Take counts a pattern.
+// Take counts a pattern. Each combination of its choices counts as a pattern with wildcards.
 func (b *Budget) Take(pattern string) error {
 	b.patterns++
-	if hasWildcard(pattern) {
-		b.wildcards++
+	if n := combinations(pattern); n > 1 || hasWildcard(pattern) {
+		b.wildcards += n
 		b.wildcardBytes += len(pattern)
 	}
 	if b.patterns > maxPatterns || b.wildcards > maxWildcards || b.wildcardBytes > maxWildcardBytes {
-		return fmt.Errorf("%w: the limit is %d, of which %d with %d KiB in all may have wildcards; exclude whole directories instead",
+		return fmt.Errorf("%w: the limit is %d, of which %d with %d KiB in all may have wildcards or {A,B}; exclude whole directories instead",
 			ErrTooMany, maxPatterns, maxWildcards, maxWildcardBytes>>10)
 	}
 	return nil
