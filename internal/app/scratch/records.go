@@ -2,7 +2,6 @@ package scratch
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
@@ -38,18 +37,14 @@ func findRecords(c *vfs.Call, top wire.Ino) (records, error) {
 		r.volumes = volumes
 	}
 	for dir := top; dir != root && dir != wire.RootIno; { // the key reaches no higher
-		parent, err := c.Client.Lookup(c.K, dir, "..")
+		parent, err := parentOf(c, dir)
 		if err != nil {
 			return r, err
 		}
-		c.Hold(parent)
-		if parent.Ino == dir {
-			return r, errors.New("the directory is no longer below the root")
-		}
-		if err := refuseTree(c, parent.Ino, dir); err != nil {
+		if err := refuseTree(c, parent, dir); err != nil {
 			return r, err
 		}
-		dir = parent.Ino
+		dir = parent
 	}
 	return r, nil
 }

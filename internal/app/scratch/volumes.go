@@ -29,17 +29,26 @@ func anyAbove(c *vfs.Call, dir wire.Ino, matches func(wire.Ino) bool) (bool, err
 		if matches(dir) {
 			return true, nil
 		}
-		parent, err := c.Client.Lookup(c.K, dir, "..")
+		parent, err := parentOf(c, dir)
 		if err != nil {
 			return false, err
 		}
-		c.Hold(parent)
-		if parent.Ino == dir {
-			return false, errors.New("the directory is no longer below the root")
-		}
-		dir = parent.Ino
+		dir = parent
 	}
 	return false, nil
+}
+
+// parentOf returns the parent of a directory other than the root.
+func parentOf(c *vfs.Call, dir wire.Ino) (wire.Ino, error) {
+	parent, err := c.Client.Lookup(c.K, dir, "..")
+	if err != nil {
+		return 0, err
+	}
+	c.Hold(parent)
+	if parent.Ino == dir {
+		return 0, errors.New("the directory is no longer below the root")
+	}
+	return parent.Ino, nil
 }
 
 // keepsVolume reports whether dir is that of a read-only volume, and then counts path as excluded.
