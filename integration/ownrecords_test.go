@@ -77,6 +77,7 @@ func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
 		refusesFor(t, c, reason, "volume", "adopt", "secrets", tree)
 		refusesFor(t, c, reason, "s3", "bucket", "add", "secrets", tree)
 		refusesFor(t, c, reason, "snap", "rmtree", mnt+tree, "--yes")
+		refusesFor(t, c, reason, "snap", "clone", mnt+"/.snap/before/data", mnt+tree+"/clone")
 	}
 	refusesFor(t, c, reason, "snap", "rmtree", mnt+"/volumes", "--yes")
 

@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,6 +47,9 @@ func Clone(ctx context.Context, s *vfs.Session, source, target string) (totals s
 	defer parent.close()
 	if _, err := parent.StatEntry(cmp.Or(name, ".")); !errors.Is(err, unix.ENOENT) {
 		return totals, cmp.Or(err, fmt.Errorf("%q exists: name a new directory", target))
+	}
+	if err := refuseRecords(parent.node, name); err != nil {
+		return totals, fmt.Errorf("clone to %q: %w", target, err)
 	}
 	if _, err := find(ctx, s, parent); err != nil {
 		return totals, err
@@ -136,4 +140,13 @@ func find(ctx context.Context, s *vfs.Session, dir *liveDir, names ...string) (w
 		return 0, fmt.Errorf("open %q with the configuration's key: %w", path, cmp.Or(err, error(unix.ENOTDIR)))
 	}
 	return e.Ino, nil
+}
+
+// refuseRecords fails if a new entry of dir would be among Capstan's own records.
+func refuseRecords(dir *node, name string) error {
+	tree, err := treecopy.TreeAround(dir)
+	if err == nil && (tree != "" || wire.Ino(dir.Ino) == wire.RootIno && ownrecords.InTree(name)) {
+		return ownrecords.ErrReserved
+	}
+	return err
 }
