@@ -235,31 +235,58 @@ func TestNoSyncVouchesForTheMappingOfADaemon(t *testing.T) {
 	c.Must("lost", "--accept", s.mnt)
 }
 
-// SQLite's checkpoint would take what a WAL has in place of the lost frames that its shared index lists.
-func TestFsyncKeepsFailingWhereLostDataMayBeIndexed(t *testing.T) {
-	c := harness.Up(t, harness.Args("--osds", "1"))
-	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
-	sh(t, s.mnt, `truncate -s 1M index db-wal; sync index db-wal`)
-	index, err := os.OpenFile(s.mnt+"/index", os.O_RDWR, 0)
-	must(t, err)
-	shared, err := unix.Mmap(int(index.Fd()), 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	must(t, errors.Join(err, index.Close()))
-	defer func() { must(t, unix.Munmap(shared)) }()
-	log, err := os.OpenFile(s.mnt+"/db-wal", os.O_RDWR, 0)
-	must(t, err)
+// SQLite trusts the index in db-shm for as long as any process has that file locked.
+func TestSharedMemoryLosesItsLocksWithTheData(t *testing.T) {
+	const program = `
+import os, sqlite3, sys
+db = sqlite3.connect("db", isolation_level=None)
+for line in sys.stdin:
+    try:
+        for statement in line[2:line.index("; }")].split(";"):
+            if statement.strip() == "exec":  # that closes db-shm in the child, which writes the mapping back
+                os.system("true")
+            elif statement == "exit":
+                print("ok", end="\0", flush=True)
+                os._exit(0)
+            else:
+                print(db.execute(statement).fetchall())
+        print("ok")
+    except sqlite3.Error as e:
+        print(e)
+    print(end="\0", flush=True)
+`
+	const insert = "insert into t values (randomblob(3000))"
+	for name, c := range map[string]struct{ beforeCrash, syncedRows string }{
+		"the index goes back":       {"pragma synchronous=full; " + insert + "; " + insert + "; exec", "3"},
+		"the index has lost frames": {"pragma synchronous=normal; " + insert, "1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.Need(t, "sqlite3")
+			cluster := harness.Up(t, harness.Args("--osds", "1"))
+			s := survivor{cluster, cluster.Mount("-o", "restart", "--dirty-expire", "1m"), cluster.Mount()}
+			sh(t, s.mnt, "mkdir changed untouched")
+			server := startInterpreter(t, s.mnt+"/changed", "setsid", "python3", "-c", program)
+			bystander := startInterpreter(t, s.mnt+"/untouched", "setsid", "python3", "-c", program)
+			server("pragma journal_mode=wal; create table t(v); "+insert, "ok")
+			bystander("pragma journal_mode=wal; create table t(v)", "ok")
+			cluster.Must("sync", s.mnt)
+			server(c.beforeCrash, "ok")
 
-	sh(t, s.mnt, `setsid -w sh -c 'seq 9999 1<>db-wal'`)
-	s.crash(t)
-	for _, next := range []func(*testing.T){func(*testing.T) {}, s.takeOver, s.crash} {
-		failsWith(t, "fsync", log.Sync(), unix.EIO)
-		next(t)
+			s.crash(t)
+			for _, next := range []func(*testing.T){func(*testing.T) {}, s.takeOver} {
+				next(t)
+				server("pragma wal_checkpoint", "(1, -1, -1)") // it gets no lock
+				bystander(insert, "ok")
+			}
+			says(t, cluster, []string{"locks", "/changed/db-shm"}, "lost", s.mnt)
+			cluster.Must("lost", "--accept", s.mnt)
+			sh(t, s.mnt, `sqlite3 changed/db "insert into t values (1)" || true`) // it may fail, but must do no harm
+			server("exit", "ok")
+			const check = "select count(*) from t where length(v) = 3000; pragma integrity_check"
+			if got := sh(t, s.other, `sqlite3 changed/db "$1"`, check); got != c.syncedRows+"\nok\n" {
+				t.Errorf("the database has %q, want %s rows", got, c.syncedRows)
+			}
+			cluster.Must("lost", "--accept", s.mnt)
+		})
 	}
-	failsWith(t, "fsync", log.Sync(), unix.EIO)
-	must(t, unless(log.Close(), unix.EIO))
-	saysEventually(t, c, []string{"/db-wal"}, "lost", "--accept", s.mnt)
-	testkit.Await(t, "an fsync after the last close", func() error {
-		again, err := os.OpenFile(s.mnt+"/db-wal", os.O_RDWR, 0)
-		must(t, err)
-		return errors.Join(again.Sync(), again.Close())
-	})
 }

@@ -148,7 +148,6 @@ func (f *Files) Release(h *inode.Handle) {
 	}
 	if h.Write && in.Use.Opens().Write == 0 {
 		in.Blocks.KeepTotalOnly()
-		in.Errors.WritersClosed()
 	}
 	if !in.Use.Opens().Any() && in.Locks.Empty() {
 		in.Holders.CloseAll()

@@ -111,6 +111,11 @@ func (f *File) Close(owner Owner) {
 	}
 }
 
+// Lost reports whether an owner has lost a lock of the file, and has not closed it.
+func (f *File) Lost(owner Owner) bool {
+	return f != nil && f.owners[owner] != nil && f.owners[owner].lost != nil
+}
+
 // AnyLost reports whether a lock of the file is lost, and its owner has not closed it.
 func (f *File) AnyLost() bool {
 	if f == nil {

@@ -1,10 +1,10 @@
 package holders
 
 import (
+	"errors"
 	"fmt"
-	"maps"
+	"io/fs"
 	"os"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -53,7 +53,8 @@ func (r *Registry) writableFilesOf(l *lostLock, search *Search) map[wire.Ino]boo
 	}
 	files = map[wire.Ino]bool{}
 	for pid := range search.withDescendants(r.holdersOf(l, search)) {
-		for ino, isMapped := range search.writableFiles(pid, r.state.Dev) {
+		writable, _ := search.WritableFiles(pid, r.state.Dev)
+		for ino, isMapped := range writable {
 			files[ino] = files[ino] || isMapped
 		}
 	}
@@ -83,12 +84,13 @@ func (s *Search) withDescendants(holders []author.Author) map[uint32]bool {
 	return found
 }
 
-// writableFiles lists the files of the mount that a process has mapped for shared stores, or could map so.
-func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
-	if files, known := s.writable[pid]; known {
-		return files
+// WritableFiles lists the files of the mount that a process could map for shared stores, and says of each whether
+// it has done so. The list may be incomplete unless the process is visible.
+func (s *Search) WritableFiles(pid uint32, dev uint64) (files map[wire.Ino]bool, visible bool) {
+	if earlier, known := s.writable[pid]; known {
+		return earlier.files, earlier.visible
 	}
-	files := map[wire.Ino]bool{}
+	files = map[wire.Ino]bool{}
 	for _, d := range descriptorsOf(pid, dev) {
 		// The mode of the link shows how the file was opened.
 		const readWrite = unix.S_IRUSR | unix.S_IWUSR
@@ -97,35 +99,42 @@ func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 			files[d.ino] = false
 		}
 	}
-	for ino, forStores := range mappedFiles(pid, dev) {
+	mapped := mappedFiles(pid, dev)
+	for ino, forStores := range mapped {
 		if forStores {
 			files[ino] = true
 		}
 	}
 	if s.writable == nil {
-		s.writable = map[uint32]map[wire.Ino]bool{}
+		s.writable = map[uint32]writableFiles{}
 	}
-	s.writable[pid] = files
-	return files
+	s.writable[pid] = writableFiles{files: files, visible: mapped != nil}
+	return files, mapped != nil
 }
 
-// SharesMemory reports whether a process has mapped some file of the mount for shared stores.
-func SharesMemory(pid uint32, dev uint64) bool {
-	return slices.Contains(slices.Collect(maps.Values(mappedFiles(pid, dev))), true)
+// writableFiles is a result of WritableFiles.
+type writableFiles struct {
+	files   map[wire.Ino]bool
+	visible bool
 }
 
-// mappedFiles says of each file that a process has mapped whether it can store to the file.
+// mappedFiles says of each file that a process has mapped whether it can store to the file. It returns nil
+// if the process is hidden.
 func mappedFiles(pid uint32, dev uint64) map[wire.Ino]bool {
-	text, _ := inTime(func() []byte {
+	type listing struct {
+		text []byte
+		err  error
+	}
+	maps, finished := inTime(func() listing {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-		if err != nil {
-			return nil // it has ended, or is hidden
-		}
-		return text
+		return listing{text, err}
 	})
+	if pid == 0 || !finished || errors.Is(maps.err, fs.ErrPermission) { // any other error says that it has ended
+		return nil
+	}
 	files := map[wire.Ino]bool{}
 	device := fmt.Sprintf(" %02x:%02x ", unix.Major(dev), unix.Minor(dev))
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(maps.text)) {
 		before, after, onMount := strings.Cut(line, device)
 		var addresses, rights string
 		var ino uint64

@@ -154,11 +154,13 @@ type Stopped struct {
 func (r *Registry) Stopped() (all []Stopped) {
 	var search Search
 	hasEnded := func(a author.Author) bool { return a.Thread != 0 && !search.processes.Runs(a) }
+	sameProcess := func(a, b author.Author) bool { return a.Thread != 0 && a.Thread == b.Thread } // the opener may be the locker
 	for _, l := range r.all() {
 		if r.state != nil {
 			search.examineAll(r.state)
 		}
-		all = append(all, Stopped{Ino: l.Ino, UID: l.Locker.UID, Programs: slices.DeleteFunc(r.holdersOf(l, &search), hasEnded)})
+		programs := slices.CompactFunc(slices.DeleteFunc(r.holdersOf(l, &search), hasEnded), sameProcess)
+		all = append(all, Stopped{Ino: l.Ino, UID: l.Locker.UID, Programs: programs})
 	}
 	return all
 }

@@ -17,18 +17,7 @@ type Errors struct {
 	last      error
 	locksLost uint64
 	dataLost  uint64 // like locksLost
-
-	// indexed says that programs may keep an index of the lost data in shared memory, as SQLite does for its
-	// WAL. They would take what the file has instead for that data. So each fsync fails until all writers have
-	// closed the file, after which a database checks its log again.
-	indexed bool
 }
-
-// MarkIndexed makes every fsync fail, because a program may have an index of the lost data.
-func (e *Errors) MarkIndexed() { e.indexed = true }
-
-// WritersClosed ends that.
-func (e *Errors) WritersClosed() { e.indexed = false }
 
 // Fail makes the open handles report a loss that the ledger has.
 func (in *Inode) Fail(why error) {
@@ -46,6 +35,10 @@ func (in *Inode) Lose(x loss.Entry) loss.Number {
 	x.FailsSyncs = true
 	n := in.table.Env.Losses.Add(x)
 	in.Fail(x.Cause)
+	if t := in.table; in.Mapping != nil && !t.JustLost.Has(in) {
+		t.JustLost.Add(in)
+		t.AfterLoss()
+	}
 	return n
 }
 

@@ -172,11 +172,11 @@ func (h *Handle) Mappers() []author.Author {
 // FsyncError returns the loss that no fsync of h has reported yet.
 func (h *Handle) FsyncError(o *op.Op) error {
 	in, losses := h.Inode, &h.Inode.table.Env.Losses
-	if h.errorsSeen >= in.Errors.seq && !in.Errors.indexed {
+	if h.errorsSeen >= in.Errors.seq {
 		return h.refusal()
 	}
 	h.errorsSeen = in.Errors.seq
-	if h.saved != nil && !in.Errors.indexed { // or a successor process could not tell that it is
+	if h.saved != nil {
 		h.saved.ErrorsSeen = h.errorsSeen
 	}
 	losses.Fsynced(in.Ino, o.Intent().By)

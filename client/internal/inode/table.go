@@ -63,10 +63,12 @@ type Table struct {
 	Root        *Inode // of the mount
 	WantedDelay int64
 	Unused      func(*Inode) // is told when nothing may refer to an inode any more
+	AfterLoss   func()       // is told when JustLost has a new member
 
 	QuotaGen atomic.Uint32 // what was learned of quotas under an older one must be asked again
 	Active   *Set          // ticks look at these: they have something to flush, or wanted caps to lower
 	Timed    *Set          // directories of which the kernel may trust names
+	JustLost *Set          // have lost changes while open for reading and writing, and mapped files may describe those
 
 	byIno    [shards]shard[wire.Ino]
 	parts    shard[wire.Ino] // directories by the numbers of their parts
@@ -80,8 +82,9 @@ type Table struct {
 
 // NewTable returns an empty one.
 func NewTable(env *op.Env, sessions *session.Set) *Table {
-	t := &Table{Env: env, Sessions: sessions, Unused: func(*Inode) {}}
+	t := &Table{Env: env, Sessions: sessions, Unused: func(*Inode) {}, AfterLoss: func() {}}
 	t.Active, t.Timed = t.NewSet(), t.NewSet()
+	t.JustLost = t.NewSet()
 	t.QuotaGen.Store(1)
 	if invariant.Enabled() {
 		env.CheckAtUnlock(t.enforce)

@@ -3,7 +3,6 @@ package recovery
 import (
 	"errors"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
-	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -234,26 +232,6 @@ func (r *reclaim) loseLocks(f *strandedFile) {
 	r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: the file's locks are lost")
 }
 
-// markIfIndexed looks for a writer that may have indexed a file's lost data in shared memory.
-func (r *reclaim) markIfIndexed(in *inode.Inode, writers []author.Author) {
-	state := r.Env.State
-	if state == nil || in.Use.Opens().Write == 0 || !strings.HasSuffix(in.Location().Name, "-wal") {
-		return
-	}
-	var threads []uint32
-	for _, by := range writers {
-		threads = append(threads, r.processes.ProcessOf(by).Thread)
-	}
-	for _, f := range state.Files.All() {
-		if f.Ino == in.Ino && f.Write {
-			threads = append(threads, f.Opener)
-		}
-	}
-	if slices.ContainsFunc(threads, func(thread uint32) bool { return holders.SharesMemory(thread, state.Dev) }) {
-		in.Errors.MarkIndexed()
-	}
-}
-
 func (r *reclaim) loseData(f *strandedFile) {
 	in, runs := f.in, f.runs[f.restored:]
 	stops := !f.discarded && len(runs) > 0
@@ -277,7 +255,6 @@ func (r *reclaim) loseData(f *strandedFile) {
 		in.Errors.LoseData(r.life)
 		in.Blocks.Forget()
 		work.number = in.Lose(x)
-		r.markIfIndexed(in, x.By)
 		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Uint64("bytes", x.Bytes).
 			Msg("buffered writes are lost: fsync and close say so")
 	default:

@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
-	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -45,7 +43,6 @@ func (r *Resumption) recordLosses(o *op.Op, evicted bool) error {
 	r.Env.Losses.MirrorIn(r.state)
 	var processes author.Processes
 	r.recordLostData(&processes, evicted)
-	r.markIndexed()
 	for _, change := range r.unconfirmed() {
 		r.recordLostChange(o, &processes, change)
 	}
@@ -86,20 +83,6 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 			x = loss.Entry{What: loss.Data, Ino: in.Ino, Path: in.Path(), Owner: saved.UID, Cause: errInherited,
 				FailsFsync: [3]wire.Ino{in.Ino}, FailsSyncs: true}
 			r.unnamed = append(r.unnamed, unnamedLoss{number: r.Env.Losses.Add(x), in: in})
-		}
-	}
-}
-
-// markIndexed finds the write-ahead logs of SQLite, whose lost data a program may have indexed in shared memory.
-// Such a program has had the file open for writing since before the loss.
-func (r *Resumption) markIndexed() {
-	for _, f := range r.state.Files.All() {
-		in := r.Inodes.Get(f.Ino)
-		if in == nil || !f.Write || f.ErrorsSeen >= in.Errors.Seq() || !strings.HasSuffix(f.Name.String(), "-wal") {
-			continue
-		}
-		if holders.SharesMemory(f.Opener, r.state.Dev) {
-			in.Errors.MarkIndexed()
 		}
 	}
 }

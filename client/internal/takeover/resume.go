@@ -176,6 +176,9 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	} else {
 		r.continueSessions(o, unlocks)
 	}
+	for n, in := range r.Locks.LoseSharedMemory(o) {
+		r.unnamed = append(r.unnamed, unnamedLoss{number: n, in: in})
+	}
 	for in := range r.Inodes.All {
 		if size, ok := unflushed[in]; ok && in.Cap.Implemented().Has(caps.FileWr) {
 			in.Wrote(extent.At(size, 0))
