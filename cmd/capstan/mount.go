@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/lean"
 	"github.com/capstan-fs/capstan/internal/base/logs"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -55,7 +55,7 @@ func mountCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			mnt, err := filepath.Abs(args[0])
+			mnt, err := fullpath.Of(args[0])
 			if err != nil {
 				return err
 			}
@@ -89,7 +89,7 @@ func mountCmd() *cobra.Command {
 // not empty, is shown as what is mounted. dry stops short of mounting.
 func mountSpawn(ctx context.Context, f *confFlags, mnt, source string, o mount.Options, dry bool, warn func(string)) error {
 	// Mistakes that can be seen from here are told without a second process.
-	mnt, err := filepath.Abs(mnt)
+	mnt, err := fullpath.Of(mnt)
 	if err != nil {
 		return err
 	}
@@ -117,9 +117,9 @@ func mountSpawn(ctx context.Context, f *confFlags, mnt, source string, o mount.O
 }
 
 func mountSpec(f *confFlags, mnt string, o mount.Options) (mount.Spec, error) {
-	path, err := filepath.Abs(conf.Find(f.path))
+	path, err := fullpath.Of(conf.Find(f.path))
 	if err == nil && o.Log != "" {
-		o.Log, err = filepath.Abs(o.Log)
+		o.Log, err = fullpath.Of(o.Log)
 	}
 	return mount.Spec{Mountpoint: mnt, Conf: path, Subdir: o.Subdir, Options: o.Kernel, Cache: o.Cache,
 		Restart: o.Restart, Flags: f.over.Args(), Log: o.Log, Startup: o.Startup}, err

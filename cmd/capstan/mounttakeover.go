@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 )
 
 // takeOver replaces the process of the mount at dir. What the command line does not give is as it
@@ -40,7 +40,7 @@ func takeOver(cmd *cobra.Command, f *confFlags, dir string, o mount.Options, for
 	if err != nil {
 		return err
 	}
-	if dir, err = filepath.Abs(dir); err != nil {
+	if dir, err = fullpath.Of(dir); err != nil {
 		return err
 	}
 	spec, err := mountSpec(f, dir, mount.Options{Kernel: old.Options, Subdir: old.Subdir,

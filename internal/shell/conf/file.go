@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 	"github.com/capstan-fs/capstan/internal/base/smalltoml"
@@ -59,7 +60,7 @@ func Load(path string) (*Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	c.Path, err = filepath.Abs(path)
+	c.Path, err = fullpath.Of(path)
 	return c, err
 }
 

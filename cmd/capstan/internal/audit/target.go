@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/internal/base/dirquota"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -97,7 +98,7 @@ func (c *Cluster) pathOf(k *client.Caller, dir wire.Ino) (name string, _ error) 
 
 // onMount returns the last directory of a local path that exists, and the names after it.
 func (c *Cluster) onMount(given string) (wire.Ino, []string, error) {
-	dir, err := filepath.Abs(given)
+	dir, err := fullpath.Of(given)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/attach"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/csi/host"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 )
 
 // node mounts each volume once, at its staging path, and binds that into pods.
@@ -43,7 +44,7 @@ func newNode(o Options, c *controller, seal *sealer) (*node, error) {
 	if err := attach.CheckNodeID(o.NodeID); err != nil {
 		return nil, fmt.Errorf("--node-id: %w", err)
 	}
-	dir, err := filepath.Abs(o.StateDir)
+	dir, err := fullpath.Of(o.StateDir)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -128,7 +129,7 @@ func socketPath(endpoint string) (string, error) {
 	if !ok || path == "" {
 		return "", fmt.Errorf("--endpoint %q: want unix://PATH", endpoint)
 	}
-	return filepath.Abs(path)
+	return fullpath.Of(path)
 }
 
 // listen replaces the socket of a driver that has died, but not that of a running one.

@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -56,7 +57,7 @@ func (d *Cluster) logPath(name string) string { return filepath.Join(d.Dir, "log
 
 // Open opens an existing dev cluster.
 func Open(dir string) (*Cluster, error) {
-	dir, err := filepath.Abs(dir)
+	dir, err := fullpath.Of(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func Open(dir string) (*Cluster, error) {
 
 // create makes the directory and configuration of a cluster.
 func create(dir string, over *conf.Overrides) (*Cluster, error) {
-	dir, err := filepath.Abs(dir)
+	dir, err := fullpath.Of(dir)
 	if err != nil {
 		return nil, err
 	}

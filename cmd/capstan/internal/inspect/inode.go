@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/units"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -122,7 +123,7 @@ func (p Paths) InodeOf(ctx context.Context, c *adminc.Client, what string) (stri
 		}
 		return wire.Ino(a.ino).String(), nil
 	case <-time.After(2 * time.Second):
-		abs, err := filepath.Abs(what)
+		abs, err := fullpath.Of(what)
 		if err != nil {
 			return "", err
 		}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 	"github.com/capstan-fs/capstan/mon"
@@ -31,7 +31,7 @@ type AddressChange struct {
 // SetAddress gives the stopped server in dir another address: HOST, or HOST:PORT to move the port
 // of its monitor too. The leading monitor then changes the address of that monitor.
 func SetAddress(ctx context.Context, dir, address string) (change AddressChange, err error) {
-	if dir, err = filepath.Abs(dir); err != nil {
+	if dir, err = fullpath.Of(dir); err != nil {
 		return change, err
 	}
 	if !(Setup{Dir: dir}).Complete() {

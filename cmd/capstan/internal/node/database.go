@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -33,14 +34,14 @@ func (s *state) parseDatabase(value string) (d *disk, dir string, err error) {
 	if device == "" || dir == "" {
 		return nil, "", errors.New("expected DEVICE=DIRECTORY")
 	}
-	if device, err = filepath.Abs(device); err != nil {
+	if device, err = fullpath.Of(device); err != nil {
 		return nil, "", err
 	}
 	i := s.findDisk(device)
 	if i < 0 || !blockdev.Is(device) {
 		return nil, "", fmt.Errorf("%s is not a block device that --osd has named", device)
 	}
-	dir, err = filepath.Abs(dir)
+	dir, err = fullpath.Of(dir)
 	return s.Disks[i], dir, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/blockdev"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/osd/server/store"
 	"github.com/capstan-fs/capstan/wire"
@@ -52,7 +53,7 @@ func (s *state) addDisk(path string, clusterID wire.UUID) error {
 	if path == "" {
 		return errors.New("the path is empty")
 	}
-	path, err := filepath.Abs(path)
+	path, err := fullpath.Of(path)
 	switch {
 	case err != nil || s.findDisk(path) >= 0:
 		return err
@@ -88,7 +89,7 @@ func (s *state) addDisk(path string, clusterID wire.UUID) error {
 var errNoDisk = errors.New("this server has no OSD there")
 
 func (s *state) forgetDisk(path string) error {
-	path, err := filepath.Abs(path)
+	path, err := fullpath.Of(path)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
@@ -59,7 +60,7 @@ func (o *Setup) locked(f func() error) (err error) {
 	if o.Dir == "" {
 		return errors.New("--dir is empty")
 	}
-	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
+	if o.Dir, err = fullpath.Of(o.Dir); err != nil {
 		return err
 	}
 	if o.Name == "" {
@@ -196,7 +197,7 @@ func (o Setup) checkUnchanged(s *state) error {
 		return fmt.Errorf("%s has already joined: encrypt it with `capstan server --secret-from`", o.Dir)
 	}
 	for _, path := range o.OSDs {
-		if abs, err := filepath.Abs(path); err != nil || s.findDisk(abs) < 0 {
+		if abs, err := fullpath.Of(path); err != nil || s.findDisk(abs) < 0 {
 			return fmt.Errorf("%s has already joined: add the disk with `capstan server --osd %s`", o.Dir, printable.Word(path))
 		}
 	}

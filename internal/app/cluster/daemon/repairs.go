@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/repairlog"
 )
 
@@ -32,7 +33,7 @@ func (d *Daemon) serveRepairs() error {
 		dirs = append(dirs, filepath.Dir(path), encryption.PrivateDir(filepath.Dir(path)))
 	}
 	for _, dir := range dirs {
-		if dir, err = filepath.Abs(dir); err != nil {
+		if dir, err = fullpath.Of(dir); err != nil {
 			return err
 		}
 		r.dirs = append(r.dirs, dir)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/base/fscrypt"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
@@ -38,7 +39,7 @@ func (s *Store) wanted() bool { return s.source != "" }
 // OpenStore unlocks the store in a claimed data directory. It changes nothing on the disk, but
 // restores a damaged key file.
 func OpenStore(ctx context.Context, data *datadir.Dir, source secret.Source) (s *Store, err error) {
-	dir, err := filepath.Abs(data.Path)
+	dir, err := fullpath.Of(data.Path)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 )
 
 // Holding is Containing for a path that may lead through symbolic links. It looks at the file system,
@@ -98,7 +100,7 @@ func Mountpoints() (points []string, _ error) {
 
 // At finds the top mount at exactly dir.
 func At(dir string) (*Info, error) {
-	abs, err := filepath.Abs(dir)
+	abs, err := fullpath.Of(dir)
 	if err != nil {
 		return nil, err
 	}
