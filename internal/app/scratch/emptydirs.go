@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -89,11 +90,24 @@ func (p *Purge) finishDir(ctx context.Context, d *directory) {
 	}
 	switch {
 	case d.State.left.Load() > 0 || d.Depth < inTopDirectory || d.Parent.Ino == p.records.volumes:
-	case d.Depth == inTopDirectory:
+	case d.Depth == inTopDirectory && p.mayBelongToUser(d.Parent):
 		p.takeDir(ctx, d)
 	default:
 		d.Parent.State.empty.add(d)
 	}
+}
+
+// mayBelongToUser tells a user's top directory from a program's, such as .svn or a bare git repository.
+func (p *Purge) mayBelongToUser(d *directory) bool {
+	isRepository := false
+	err := p.session.Do("purge", func(c *vfs.Call) (err error) {
+		isRepository, err = hasPath(c, d.Ino, []string{"HEAD"})
+		return err
+	})
+	if err != nil {
+		p.fail(p.pathOf(d, ""), err)
+	}
+	return err == nil && !isRepository && !strings.HasPrefix(d.Name, ".")
 }
 
 // takeDir removes an empty directory, unless something speaks against that.
