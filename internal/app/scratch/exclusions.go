@@ -8,8 +8,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 )
 
@@ -33,24 +36,30 @@ type Exemptions struct {
 
 // Exclusions reads patterns from the command line, and from files with one on each line.
 func Exclusions(tree string, patterns, files []string) (Exemptions, error) {
-	absolute, err := filepath.Abs(tree)
+	absolute, err := fullpath.Of(tree)
 	if err != nil {
 		return Exemptions{}, err
 	}
-	return readExclusions(tree, absolute, patterns, files)
+	paths := pathsOf(tree, absolute)
+	dir, err := syscall.Getwd() // unlike $PWD, this has no links
+	if below, inside := strings.CutPrefix(paths.resolved, strings.TrimSuffix(dir, "/")+"/"); inside && err == nil {
+		paths.others = append(paths.others, below)
+	}
+	if fromRoot := localmount.PathInFileSystem(tree); fromRoot != "" {
+		paths.others = append(paths.others, fromRoot, fromRoot[1:])
+	}
+	return readExclusions(paths, patterns, files)
 }
 
 // DirectExclusions is Exclusions for a tree whose path counts from the root of the file system.
 func DirectExclusions(tree string, patterns, files []string) (Exemptions, error) {
-	return readExclusions(tree, filepath.Clean("/"+tree), patterns, files)
+	paths := pathsOf(tree, filepath.Clean("/"+tree))
+	paths.others = []string{paths.absolute[1:]}
+	return readExclusions(paths, patterns, files)
 }
 
-func readExclusions(tree, absolute string, patterns, files []string) (e Exemptions, _ error) {
-	paths := treePaths{given: filepath.Clean(tree), absolute: absolute, resolved: absolute}
-	if resolved, err := filepath.EvalSymlinks(absolute); err == nil { // with --direct it need not exist here
-		paths.resolved = resolved
-	}
-	e.top = absolute
+func readExclusions(paths treePaths, patterns, files []string) (e Exemptions, _ error) {
+	e.top = paths.absolute
 	for _, pattern := range patterns {
 		if err := e.add(paths, &exclude.Rule{Text: pattern}, []string{pattern}); err != nil {
 			return e, err
@@ -120,54 +129,4 @@ func (e *Exemptions) add(paths treePaths, rule *exclude.Rule, patterns []string)
 		}
 	}
 	return nil
-}
-
-// treePaths are the paths by which a pattern may name the purged directory.
-type treePaths struct{ given, absolute, resolved string }
-
-// addTo adds a pattern as rsync reads it, and as a path that leads into the tree.
-func (t treePaths) addTo(rule *exclude.Rule, pattern string) (coversTree bool, _ error) {
-	bare := exclude.Bare(pattern)
-	top := t.given
-	if filepath.IsAbs(bare) {
-		top = t.absolute
-	}
-	// The tree's own path is compared as it stands, since it may contain wildcards or "..".
-	if strings.TrimSuffix(bare, "/") == top {
-		return true, nil
-	}
-	if below, inTree := strings.CutPrefix(bare, top+"/"); inTree {
-		if err := rule.Add("/" + below); err != nil || strings.HasPrefix(bare, "../") {
-			return false, err
-		}
-	}
-	if err := rule.Add(pattern); err != nil {
-		return false, err
-	}
-	if strings.Trim(bare, "/*") == "" || filepath.IsAbs(bare) != filepath.IsAbs(top) || top == "." {
-		return false, nil // it is no path: /*/ stands for the directories at the top
-	}
-	if covers, err := rule.AddPath(bare, top); covers || err != nil || !filepath.IsAbs(bare) {
-		return covers, err
-	}
-	if resolved := t.resolve(bare); resolved != bare || t.resolved != top {
-		return rule.AddPath(resolved, t.resolved)
-	}
-	return false, nil
-}
-
-// resolve follows the symbolic links by which a full path reaches the tree, as /scratch often is
-// one. It follows none within the tree, where users make them.
-func (t treePaths) resolve(pattern string) string {
-	dir := "/"
-	rest := pattern[1:]
-	for rest != "" && !strings.HasPrefix(dir+"/", t.resolved+"/") {
-		name, after, _ := strings.Cut(rest, "/")
-		next, err := filepath.EvalSymlinks(filepath.Join(dir, name))
-		if err != nil { // a wildcard, or no path of this host
-			break
-		}
-		dir, rest = next, after
-	}
-	return strings.TrimSuffix(dir, "/") + "/" + rest
 }

@@ -22,6 +22,8 @@ func TestExemptionHoldsWhereverThePurgeBegins(t *testing.T) {
 		{"@/s/*/envs", "@/s/ann", envs},
 		{"- @/s/*/envs/", "s/ann", envs},
 		{"s/*/envs", "s/ann", envs},
+		{"s/ann/envs", "@/s/ann", envs},
+		{"s/ann", "@/link/ann", all},
 		{"../x/envs", "../x", envs},
 		{"@/s/{ann,bob}/envs", "@/s/ann", envs},
 		{"@/link/*/envs", "@/s/ann", envs},

@@ -24,7 +24,7 @@ func (p *Purge) checkMinutes(ctx context.Context, s *vfs.Session, tree Tree, age
 		OnError: func(error) {}} // the purge itself reports those
 	trial.OnFile = func(f File) error {
 		if refusal == nil && keptByMonths(p.Since.Add(age).Sub(f.LastUse), age) {
-			refusal = fmt.Errorf("--unused %.0fm means minutes, and would delete %s, which was used on %s: write %.0fd for months, or %.0fs",
+			refusal = fmt.Errorf("--unused %gm means minutes, and would delete %s, which was used on %s: write %.0fd for months, or %.0fs",
 				age.Minutes(), printable.Escape(f.Path), f.LastUse.Local().Format(time.DateOnly), 30*age.Minutes(), age.Seconds())
 		}
 		return refusal

@@ -135,6 +135,9 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 	if r.exclusions, err = exclude.Parse(c.Exclude); err != nil {
 		return nil, err
 	}
+	if err := c.checkBases(); err != nil {
+		return nil, err
+	}
 	r.roots, err = openRoots(c)
 	return r, err
 }
