@@ -95,6 +95,10 @@ func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
 	says(t, c, []string{`".csi" was not copied`}, "copy", source, mnt, "--delete", "--verify")
 	sh(t, mnt, intact+"; test ! -e data; test ! -e .csi/planted; test -O .csi")
 
+	c.Must("volume", "create", "web", "--size", "1G")
+	says(t, c, []string{"no longer the volume web"}, "quota", "rm", mnt+"/volumes/web")
+	says(t, c, []string{"capstan volume rm web"}, "snap", "rmtree", mnt+"/volumes/web", "--yes")
+
 	// The records of another cluster are copied, and a restore that names records is meant for them.
 	sh(t, source, "mkdir -m 700 .purges; touch .purges/copied")
 	c.Must("copy", source, mnt)

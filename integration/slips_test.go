@@ -38,6 +38,10 @@ var slips = map[string][]slip{
 	"purge": {
 		refused("--direct . --unused 1ms --apply", fromTheRoot),
 		refused("--direct job --unused 1ms --apply", fromTheRoot),
+		refused("--direct /scratch/.. --unused 1ms --apply", `if you mean "/"`),
+		warned(". --unused 1.5m --apply", "means minutes"),
+		warned("$M/scratch/bob --unused 1ms --apply --exclude /scratch/bob/f", "excluded 1"),
+		warned("--direct /scratch/bob --unused 1ms --apply --exclude scratch/bob/f", "excluded 1"),
 		refused("/scratch/ann --unused 1ms --apply", "add --direct"),
 		refused(". --apply", "as in --unused 30d"),
 		refused(". --unused 30d --unused 1ms --apply", twice),
@@ -77,6 +81,7 @@ var slips = map[string][]slip{
 		refused("$T/empty . --delete --exclude --dry-run", "--exclude lacks its value"),
 		refused("$T/empty . --delete --dry-run true", `"true" is unexpected`),
 		refused("$T/empty . --delete --exclude -nq", "--exclude lacks its value"),
+		refused("$T/empty . --delete --exclude $PWD/job", `write "/job"`),
 		refused("$T/empty $M/.s3 --delete", "records"),
 		refused("$T/tree/volumes $M/volumes", "records"),
 		refused("$T/typo . --delete", "no such file"),
@@ -173,7 +178,7 @@ var slips = map[string][]slip{
 	"mon restore":        {refused("$T/typo --data $C/mon.a", "capstan: ")},
 	"mon rm":             {refused("a", "the last monitor"), refused("typo", "typo")},
 	"osd crush class":    {refused("9 ssd", "no OSD")},
-	"osd crush move":     {refused("0 rak=a", "says no place")},
+	"osd crush move":     {refused("0 rak=a", "says no place"), refused("0 host=a host=b", "contradict each other")},
 	"osd crush weight": {
 		refused("0 4T", "a weight is a number"),
 		warned("0 4000 && capstan osd crush weight 0 0.02", "a weight counts TiB"),

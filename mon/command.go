@@ -95,6 +95,7 @@ var verbs = []verb{
 	}},
 	{"osd crush move", "ID zone=Z|rack=R|host=H …", 2, 4, func(l *Leader, a []string) (Change, error) {
 		o, err := l.osd(a[0])
+		err = cmp.Or(err, checkRepeats(a[1:]))
 		c := &OSDCrush{ID: o.ID, Weight: -1}
 		for _, w := range a[1:] {
 			k, v, _ := strings.Cut(w, "=")
@@ -256,8 +257,24 @@ func (l *Leader) drain(a []string) (Change, error) {
 	return c, checkPlacesLeft(m, next)
 }
 
+// checkRepeats refuses words of the form KEY=VALUE of which one would replace another.
+func checkRepeats(words []string) error {
+	earlier := map[string]string{}
+	for _, word := range words {
+		key, _, _ := strings.Cut(word, "=")
+		if first, repeated := earlier[key]; repeated && first != word {
+			return fmt.Errorf("%q and %q contradict each other: give one of them", first, word)
+		}
+		earlier[key] = word
+	}
+	return nil
+}
+
 // poolCreate reads the settings of a new pool; a class gets a rule of its own.
 func (l *Leader) poolCreate(a []string) (Change, error) {
+	if err := checkRepeats(a[1:]); err != nil {
+		return nil, err
+	}
 	c := &PoolCreate{Name: a[0], Size: 3, PGNum: 16, Rule: RuleName}
 	if l.state.OSD.Pools[DataPool].Rule == singleHostRule {
 		c.Rule = singleHostRule

@@ -133,6 +133,9 @@ func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) err
 	if lifts(old.Hard, q.Hard) || lifts(old.Soft, q.Soft) {
 		warnf(cmd, "the directory itself had the limits %s", limitsText(old.Hard, old.Soft))
 	}
+	if name := volumeAt(dir); name != "" && old.Hard.Bytes != 0 && q.Hard.Bytes == 0 {
+		warnf(cmd, "without a limit on bytes this is no longer the volume %s: set one with `capstan quota set --bytes`", name)
+	}
 	used, err := quotas.UsedBelow(dir)
 	if over := excess(used, q.Hard); over != "" {
 		warnf(cmd, "%s holds %s, so nobody can write there; to limit one user, remove this limit and add --user", dir, over)

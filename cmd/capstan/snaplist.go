@@ -167,7 +167,11 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 		if !*yes {
 			return snapsync.Removed{}, describeLoss(ctx, args[0])
 		}
+		volume := volumeAt(args[0])
 		r, err := copier.RemoveTree(ctx, args[0])
+		if volume != "" && r != (snapsync.Removed{}) {
+			warnf(cmd, "the keys of that volume are still valid: revoke them with `capstan volume rm %s`", printable.Word(volume))
+		}
 		return r, partly(err, r != snapsync.Removed{})
 	})
 }

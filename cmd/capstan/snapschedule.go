@@ -53,6 +53,9 @@ counted in UTC. New flags replace the whole schedule. Snapshots that were taken 
 		case want.Retained() == 0 || want.Retained() >= wire.MaxSnapshots:
 			return want, fmt.Errorf("the --keep flags must retain 1 to %d snapshots in all, as in --keep-last 24", wire.MaxSnapshots-1)
 		}
+		if *every == time.Minute {
+			warnf(cmd, "that is a snapshot every minute; for one a month, write --every 30d")
+		}
 		return want, replaceSchedule(cmd, args[0], want)
 	})
 }

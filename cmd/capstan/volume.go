@@ -15,7 +15,9 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/accounts"
+	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 
 	"github.com/spf13/cobra"
 
@@ -308,4 +310,13 @@ func printResult[T any](cmd *cobra.Command, asJSON bool, result T, text func(T) 
 	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 	_, err := fmt.Fprintln(w, text(result))
 	return errors.Join(err, w.Flush())
+}
+
+// volumeAt names the volume that a local directory may be, or returns "".
+func volumeAt(dir string) string {
+	name, _ := strings.CutPrefix(localmount.PathInFileSystem(dir), "/"+ownrecords.Volumes+"/")
+	if strings.Contains(name, "/") {
+		return ""
+	}
+	return name
 }

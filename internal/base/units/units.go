@@ -111,7 +111,7 @@ func DurationWithUnit(s string) (time.Duration, error) {
 
 var (
 	months     = regexp.MustCompile(`^\s*(\d{1,3})\s*(?:M|(?i:mo|mon|months?))\s*$`)
-	fewMinutes = regexp.MustCompile(`^\s*0*(?:[1-9]|1\d|2[0-4])\s*m\s*$`)
+	fewMinutes = regexp.MustCompile(`^\s*0*(?:(?:[1-9]|1\d|2[0-4])(?:\.\d*)?|\.5|36|48)\s*m\s*$`)
 )
 
 // MayBeMonths reports whether a duration is a number of minutes that its writer may have meant as months.

@@ -13,6 +13,9 @@ import (
 // CheckPath refuses a path for --direct that its user may have meant from the working directory. Counted
 // from the root of the file system, `.` would be everything.
 func CheckPath(name string) error {
+	if path.Base(name) == ".." && path.IsAbs(name) { // as from a loop over `ls -a`
+		return fmt.Errorf("%q ends with \"..\": if you mean %q, write that", name, path.Clean(name))
+	}
 	if name == "" || path.IsAbs(name) {
 		return nil
 	}
