@@ -104,11 +104,12 @@ func (r *Rank) tick() {
 func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 	alone := !r.env.HadOthers()
 	r.env.OSDMap, r.env.FSMap = cmp.Or(osds, r.env.OSDMap), cmp.Or(fs, r.env.FSMap)
-	r.env.FindAwaitedOSD(r.cfg.MetaPool)
 	if osds != nil {
+		r.env.FindAwaitedOSD(r.cfg.MetaPool)
 		r.sessions.EvictBlocklisted()
 		r.avoidNumbersOfNewerCopies()
 		r.strays.MapChanged()
+		r.caps.Sizes.MapChanged()
 	}
 	r.log.Resize(r.env.OSDMap, r.env.FSMap)
 	if fs == nil {

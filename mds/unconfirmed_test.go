@@ -150,3 +150,32 @@ func TestNoSnapshotIsTakenOfUnconfirmedData(t *testing.T) {
 		t.Errorf("the obstacle is %q", obstacle)
 	}
 }
+
+func TestASizeFromAnOlderDiskIsRecoveredAgain(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		w := newCapWorld(t)
+		ino := w.client("writer").create("log", wW)
+		putFirstObject(w, ino, make([]byte, 100))
+		w.pass(1e9)
+		w.beforeStart = func() { awaitOSD(w, true) }
+		w.crash(6)
+		w.pass(600e9)
+		sizeFor := func(name string) uint64 {
+			return w.client(name).must(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskAll}).Target.Attr.Size
+		}
+		if size := sizeFor("early"); size != 100 {
+			t.Fatalf("the older disk gives the size %d", size)
+		}
+
+		putFirstObject(w, ino, make([]byte, 300))
+		if w.beforeStart = func() { awaitOSD(w, false) }; restarts {
+			w.crash(7)
+		} else {
+			awaitOSD(w, false)
+		}
+		w.pass(600e9)
+		if size := sizeFor("late"); size != 300 {
+			t.Errorf("restarts %v: the size is %d", restarts, size)
+		}
+	}
+}

@@ -3,7 +3,6 @@ package cut
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -57,10 +56,8 @@ func (l *Leader) Obstacle() string {
 	if osd, unconfirmed := l.Own.Env.AwaitedOSD(); unconfirmed {
 		return fmt.Sprintf("osd.%d may have newer metadata (PG_UNCONFIRMED)", osd)
 	}
-	if m := l.Own.Env.OSDMap; m != nil {
-		if awaited := slices.Sorted(maps.Keys(m.AwaitingPGs())); len(awaited) > 0 {
-			return fmt.Sprintf("osd.%d may have newer data (PG_UNCONFIRMED)", awaited[0])
-		}
+	if osd, unconfirmed := l.Own.Env.AwaitedInAnyPool(); unconfirmed {
+		return fmt.Sprintf("osd.%d may have newer data (PG_UNCONFIRMED)", osd)
 	}
 	return l.Inactive()
 }

@@ -35,17 +35,16 @@ type Env struct {
 	Log       func(level Level, format string, args ...any)
 	Exit      func(error)
 
-	Now        int64 // monotonic nanoseconds
-	Wall       wire.Time
-	WallAgreed bool // with a majority of the monitors
-	State      clustermap.RankState
-	FSMap      *clustermap.FSMap  // nil until the first one arrives
-	OSDMap     *clustermap.OSDMap // likewise
-	awaited    wire.OSDID         // see AwaitedOSD
-	anyAwaited bool
-	Timers     timer.Queue
-	Counts     Counts
-	Damage     damage.Ledger
+	Now                         int64 // monotonic nanoseconds
+	Wall                        wire.Time
+	WallAgreed                  bool // with a majority of the monitors
+	State                       clustermap.RankState
+	FSMap                       *clustermap.FSMap  // nil until the first one arrives
+	OSDMap                      *clustermap.OSDMap // likewise
+	awaitedInMeta, awaitedInAny lowestOSD          // see AwaitedOSD
+	Timers                      timer.Queue
+	Counts                      Counts
+	Damage                      damage.Ledger
 
 	MutedAt int64 // when the shell last held output back (LS)
 

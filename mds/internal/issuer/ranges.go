@@ -101,7 +101,7 @@ func rangeStamp(in *cache.Inode, shown *wire.Cap) journal.Pos {
 func unusedIn(in *cache.Inode) func(record.Range) bool {
 	return func(g record.Range) bool {
 		rec := in.Caps.Get(g.Session)
-		return rec == nil || rec.MaxSize == 0
+		return (rec == nil || rec.MaxSize == 0) && !isProvisional(g)
 	}
 }
 

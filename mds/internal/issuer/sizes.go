@@ -1,6 +1,7 @@
 package issuer
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -20,6 +21,8 @@ type Sizes struct {
 	movedAt  int64      // when a probe last began or ended
 	replayed []wire.Ino // sorted: the files with ranges that the journal has shown, until the rank is active
 	idle     func()     // nil until it is known which sessions have survived
+
+	provisional map[wire.Ino]bool // files with such a range; no more than the dead writers had open
 }
 
 func probing(in *cache.Inode) bool { return in.File() != nil && in.File().Probing }
@@ -36,7 +39,7 @@ func (z *Sizes) Replayed() {
 // Uncertain lists the files that may have more data than their stored size says, for a segment head. A
 // successor reads them before it takes a snapshot or reports statistics, and that starts their probes.
 func (z *Sizes) Uncertain() []wire.Ino {
-	list := slices.Clone(z.replayed)
+	list := slices.Concat(z.replayed, slices.Sorted(maps.Keys(z.provisional)))
 	for _, in := range z.Cache.Writable() {
 		if len(in.Rec.Ranges) > 0 {
 			list = append(list, in.Ino())
@@ -149,12 +152,12 @@ func (z *Sizes) probe(in *cache.Inode) {
 	for _, g := range in.Rec.Ranges {
 		limit = max(limit, g.Max)
 	}
-	truncSeq := in.Rec.TruncSeq
+	truncSeq, certain := in.Rec.TruncSeq, z.dataConfirmed()
 	z.Host.ProbeSize(in, limit, func(size uint64) {
 		in.SetProbing(false)
 		z.probes--
 		z.movedAt = z.Env.Now
-		if f.ProbeAgain {
+		if f.ProbeAgain || !certain && z.dataConfirmed() {
 			z.probe(in)
 			z.Cache.Unpin(in)
 			return
@@ -162,7 +165,7 @@ func (z *Sizes) probe(in *cache.Inode) {
 		if in.Rec.TruncSeq != truncSeq {
 			size = in.Rec.Size
 		}
-		z.store(in, size)
+		z.store(in, size, z.dataConfirmed())
 		z.Cache.Unpin(in)
 		z.Host.Released(in)
 		z.Refresh(in)
@@ -173,8 +176,14 @@ func (z *Sizes) probe(in *cache.Inode) {
 }
 
 // store journals the result of a probe.
-func (z *Sizes) store(in *cache.Inode, size uint64) {
+func (z *Sizes) store(in *cache.Inode, size uint64, certain bool) {
 	v := &in.Rec
+	if size <= v.Size && slices.ContainsFunc(v.Ranges, isProvisional) && !z.hasDeadWriters(in) { // it has found nothing new
+		if z.endRanges(in, certain); certain {
+			z.Updates.SubmitInode(in)
+		}
+		return
+	}
 	empty := max(size, v.Size) == 0 // nothing can have been written
 	z.noteWriters(in, !empty)
 	e := z.Updates.Begin()
@@ -187,6 +196,6 @@ func (z *Sizes) store(in *cache.Inode, size uint64) {
 		v.Ctime = wire.MaxTime(v.Ctime, z.Env.Wall)
 		e.AddEdit(in) // the writer may have overwritten data
 	}
-	v.Ranges = slices.DeleteFunc(slices.Clone(v.Ranges), z.orphaned)
+	z.endRanges(in, certain)
 	z.Updates.Submit(e)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 )
 
@@ -154,7 +155,7 @@ func (x *export) idle(in *cache.Inode) bool {
 		return false
 	}
 	x.Caps.EndRanges(in)
-	if len(in.Rec.Ranges) > 0 {
+	if issuer.HasWriters(in) {
 		return false
 	}
 	d := in.Dir()

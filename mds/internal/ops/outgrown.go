@@ -3,6 +3,7 @@ package ops
 import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 )
 
@@ -21,7 +22,7 @@ func (s *Server) refuseOutgrown(q *request.Request) errno.Code {
 	osd, unconfirmed := s.Env.AwaitedOSD()
 	in := q.In
 	writes := q.Want.Has(caps.FileWr) && q.OpenFlags&openTruncate == 0 && !q.Replayed && !q.Reclaims()
-	if !unconfirmed || !writes || !in.IsReg() || len(in.Rec.Ranges) > 0 || in.Rec.CutFrom > 0 {
+	if !unconfirmed || !writes || !in.IsReg() || issuer.HasWriters(in) || in.Rec.CutFrom > 0 {
 		return errno.OK // a writer or a truncation explains such data
 	}
 	check := request.State[growthCheck](q)
