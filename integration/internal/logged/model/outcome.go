@@ -12,7 +12,8 @@ const (
 	// Mount is `capstan lost`, on a mount that has survived or has a successor.
 	Mount Reporter = iota
 	// Rank is the events about a mount without a successor. They "name the files that it was writing,
-	// and the directories in which it may have made files that no rank has heard of" (guarantees.md).
+	// and the directories in which it may have made, removed or truncated files without waiting for the
+	// rank" (guarantees.md).
 	Rank
 	// NewRank is the same after a failover: "If the rank has failed too, its successor can name only
 	// the files" (guarantees.md). A request that only the mount and the rank knew of is then lost without
@@ -39,7 +40,7 @@ func (o Outcome) lists(c *change) bool {
 	if o.Reporter == NewRank {
 		return c.Op != Write
 	}
-	return o.Reporter == Rank && c.changesName() && slices.Contains(o.Listed, path.Dir(c.Path))
+	return o.Reporter == Rank && c.Op != Write && slices.Contains(o.Listed, path.Dir(c.Path))
 }
 
 // mayWithhold reports whether a sync of the mount can succeed without the change.
