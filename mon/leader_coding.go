@@ -89,6 +89,7 @@ type PoolCoding struct {
 	Domain  string `json:"failure_domain"`
 
 	Counted      bool   `json:"counted"`
+	Unconfirmed  bool   `json:"unconfirmed,omitempty"` // an absent OSD may know of further objects
 	Objects      uint64 `json:"objects"`
 	Bytes        uint64 `json:"bytes"`
 	ShardBytes   uint64 `json:"shard_bytes"`
@@ -129,6 +130,7 @@ func (l *Leader) poolCoding(pool clustermap.Pool) *PoolCoding {
 			sum.Waits = s.Waits
 		}
 		sum.Counted = sum.Counted && s.Counted
+		sum.Unconfirmed = sum.Unconfirmed || len(l.state.OSD.Awaited(l.state.OSD.PGs[wire.PGID{Pool: pool.ID, Num: num}])) > 0
 		sum.Objects += s.Objects
 		sum.Bytes += s.Bytes
 		sum.ShardBytes += s.ShardBytes

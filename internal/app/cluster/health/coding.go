@@ -88,7 +88,9 @@ func CodingText(c mon.PoolCoding) string {
 		}
 		parts = append(parts, moving)
 	}
-	if c.Counted && c.Objects > 0 && c.SpareOSDs >= 0 {
+	if c.Unconfirmed {
+		parts = append(parts, "not compared with all OSDs yet")
+	} else if c.Counted && c.Objects > 0 && c.SpareOSDs >= 0 {
 		survives := "survives the loss of " + counted(c.SpareOSDs, "OSD")
 		if c.Domain != "osd" {
 			survives += " or " + counted(c.SpareDomains, c.Domain)

@@ -68,7 +68,9 @@ function codingLine({ coding: c }) {
   if (c.compression?.on || c.compression?.bytes > 0) {
     parts[1] += ` (${size(c.compression.saved_bytes)} by compressing ${size(c.compression.bytes)})`;
   }
-  if (c.counted && c.objects > 0) {
+  if (c.unconfirmed) {
+    parts.push("not compared with all OSDs yet");
+  } else if (c.counted && c.objects > 0) {
     const domains = c.failure_domain === "osd" ? "" : ` or ${c.spare_domains} of the ${c.failure_domain}s`;
     parts.push(c.spare_osds < 0 ? "some of it cannot be read" : `survives the loss of ${c.spare_osds} of the OSDs${domains}`);
   }
