@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/capstan-fs/capstan/integration/harness"
 )
 
@@ -104,4 +106,20 @@ func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
 	c.Must("copy", source, mnt)
 	c.Must("snap", "restore", mnt+"/.snap/before/.s3")
 	sh(t, mnt, "ls .purges/copied .s3/keys/revoked")
+}
+
+func TestNoRemovalEntersABindMount(t *testing.T) {
+	c := harness.Up(t)
+	mnt := c.Mount()
+	sh(t, mnt, "mkdir project shared; touch shared/kept; mkdir project/.snap/before project/data")
+	must(t, unix.Mount(mnt+"/shared", mnt+"/project/data", "", unix.MS_BIND, ""))
+	defer func() { must(t, unix.Unmount(mnt+"/project/data", 0)) }()
+	for _, command := range [][]string{
+		{"copy", "--delete", t.TempDir(), mnt + "/project"},
+		{"snap", "restore", mnt + "/project/.snap/before"},
+		{"snap", "rmtree", mnt + "/project", "--yes"},
+	} {
+		refusesFor(t, c, "is mounted here", command...)
+		sh(t, mnt, "test -e shared/kept")
+	}
 }

@@ -99,6 +99,14 @@ func (n *Node) Stat() error { return Call("stat", func() error { return unix.Fst
 // ID identifies it.
 func (n *Node) ID() ID { return ID{Dev: n.Dev, Ino: n.Ino} }
 
+// MountedIn reports whether n, which was opened as an entry of parent, belongs to another mount. A bind mount may have
+// the device of its parent, and kernels before 5.8 do not tell it apart.
+func (n *Node) MountedIn(parent *Node) bool {
+	var st unix.Statx_t
+	told := unix.Statx(n.FD, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, 0, &st) == nil
+	return n.Dev != parent.Dev || told && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
+}
+
 // Kind is the type in its mode.
 func (n *Node) Kind() uint32 { return n.Mode & unix.S_IFMT }
 

@@ -46,7 +46,7 @@ func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
 	if err != nil {
 		return Removed{}, nofollow.Wrap(path, err)
 	}
-	if _, live, _ := top.GetXattr("ceph.dir.rsubdirs"); !live || top.Dev != parent.Dev {
+	if _, live, _ := top.GetXattr("ceph.dir.rsubdirs"); !live || top.MountedIn(parent) {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q is not a live directory below the root of a Capstan mount", path)
 	}
@@ -140,7 +140,7 @@ func (d *removedDir) Visit(_ int, e treewalk.Entry) treewalk.Dir {
 		return nil
 	}
 	sub, err := d.node.Open(e.Name, unix.O_PATH|unix.O_DIRECTORY)
-	if err == nil && sub.Dev != d.node.Dev {
+	if err == nil && sub.MountedIn(d.node) {
 		sub.Close()
 		err = errOtherMount
 	}

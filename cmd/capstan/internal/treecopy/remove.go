@@ -56,7 +56,7 @@ func (r *run) openSurplus(d *dir, name string) (old *node, sub *dir, err error) 
 		d.stays.Store(true)
 	case !isDir:
 		return old, nil, nil
-	case old.Dev != d.dst.Dev:
+	case old.MountedIn(d.dst):
 		err = inDestination(errOtherMount)
 	case r.roots.srcID.is(old):
 		err = errOverlap
