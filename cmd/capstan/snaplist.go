@@ -170,7 +170,8 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 		volume := volumeAt(args[0])
 		r, err := copier.RemoveTree(ctx, args[0])
 		if volume != "" && r != (snapsync.Removed{}) {
-			warnf(cmd, "the keys of that volume are still valid: revoke them with `capstan volume rm %s`", printable.Word(volume))
+			warnf(cmd, "the keys of that volume are still valid: `capstan volume rm %s` revokes them, "+
+				"although it finds no volume", printable.Word(volume))
 		}
 		return r, partly(err, r != snapsync.Removed{})
 	})

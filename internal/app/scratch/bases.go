@@ -2,6 +2,7 @@ package scratch
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/exclude"
@@ -10,30 +11,50 @@ import (
 // treePaths are the paths by which a pattern may name the purged directory.
 type treePaths struct {
 	given, absolute, resolved string
-	// others count from the working directory, or from the root of the file system.
-	others []string
+	fromRoot                  string // of the file system; empty if it is not known
 }
 
-func pathsOf(tree, absolute string) treePaths {
-	paths := treePaths{given: filepath.Clean(tree), absolute: absolute, resolved: absolute}
+func pathsOf(tree, absolute, fromRoot string) treePaths {
+	paths := treePaths{given: filepath.Clean(tree), absolute: absolute, resolved: absolute, fromRoot: fromRoot}
 	if resolved, err := filepath.EvalSymlinks(absolute); err == nil { // with --direct it need not exist here
 		paths.resolved = resolved
 	}
 	return paths
 }
 
-// addOtherBases adds a pattern that begins like one of the other paths. A plain name is no path.
-func (t treePaths) addOtherBases(rule *exclude.Rule, pattern string) (coversTree bool, _ error) {
-	first := func(path string) string {
-		name, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-		return name
+// otherBases lists the further paths of the tree that a pattern may begin with. A full path may count from the root
+// of the file system, and a relative one from any directory above the tree.
+func (t treePaths) otherBases(pattern string) (tops []string) {
+	first, _, _ := strings.Cut(pattern, "/")
+	if first == "" {
+		if t.fromRoot == "" || t.fromRoot == "/" || t.fromRoot == t.absolute {
+			return nil
+		}
+		return []string{t.fromRoot}
 	}
-	for _, top := range t.others {
-		alike := filepath.IsAbs(top) == filepath.IsAbs(pattern) && first(top) == first(pattern)
-		if !alike || top == t.given || top == t.absolute || !strings.Contains(strings.TrimSuffix(pattern, "/"), "/") {
+	for _, path := range []string{t.absolute, t.resolved, t.fromRoot} {
+		names := components(path)
+		for i, name := range names {
+			top := strings.Join(names[i:], "/")
+			if (name == first || strings.Contains(first, "{")) && top != t.given && !slices.Contains(tops, top) {
+				tops = append(tops, top)
+			}
+		}
+	}
+	return tops
+}
+
+// addOtherBases adds a pattern of several names for each of those. It passes over a base from which only wildcards
+// are left: data/* is not meant to keep all that is in /data.
+func (t treePaths) addOtherBases(rule *exclude.Rule, pattern string) (coversTree bool, _ error) {
+	names := components(pattern)
+	for _, top := range t.otherBases(pattern) {
+		below := strings.Join(names[min(len(components(top)), len(names)):], "/")
+		if len(names) < 2 || below != "" && strings.Trim(below, "*/") == "" {
 			continue
 		}
-		if covers, err := rule.AddPath(pattern, top); covers || err != nil {
+		covers, err := rule.AddPath(pattern, top)
+		if covers && !strings.Contains(names[0], "*") || err != nil {
 			return covers, err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
@@ -28,6 +27,7 @@ type Exemptions struct {
 	whole  string // a pattern that covers the whole tree
 
 	emptyFiles []string // as a failed export leaves them
+	arguments  []string // the patterns that come from no file
 
 	// These are for the notice of a purge.
 	top      string
@@ -40,26 +40,18 @@ func Exclusions(tree string, patterns, files []string) (Exemptions, error) {
 	if err != nil {
 		return Exemptions{}, err
 	}
-	paths := pathsOf(tree, absolute)
-	dir, err := syscall.Getwd() // unlike $PWD, this has no links
-	if below, inside := strings.CutPrefix(paths.resolved, strings.TrimSuffix(dir, "/")+"/"); inside && err == nil {
-		paths.others = append(paths.others, below)
-	}
-	if fromRoot := localmount.PathInFileSystem(tree); fromRoot != "" {
-		paths.others = append(paths.others, fromRoot, fromRoot[1:])
-	}
-	return readExclusions(paths, patterns, files)
+	return readExclusions(pathsOf(tree, absolute, localmount.PathInFileSystem(tree)), patterns, files)
 }
 
 // DirectExclusions is Exclusions for a tree whose path counts from the root of the file system.
 func DirectExclusions(tree string, patterns, files []string) (Exemptions, error) {
-	paths := pathsOf(tree, filepath.Clean("/"+tree))
-	paths.others = []string{paths.absolute[1:]}
-	return readExclusions(paths, patterns, files)
+	fromRoot := filepath.Clean("/" + tree)
+	return readExclusions(pathsOf(tree, fromRoot, fromRoot), patterns, files)
 }
 
 func readExclusions(paths treePaths, patterns, files []string) (e Exemptions, _ error) {
 	e.top = paths.absolute
+	e.arguments = patterns
 	for _, pattern := range patterns {
 		if err := e.add(paths, &exclude.Rule{Text: pattern}, []string{pattern}); err != nil {
 			return e, err

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
@@ -206,4 +207,25 @@ func (s *sweep) isSuspected(name string, isDir bool, pathOf func(string) string)
 		}
 	}
 	return stays
+}
+
+// refuseListsAsPatterns stops at an --exclude that was meant as --exclude-from. It names a local file, and nothing
+// in the file system.
+func (s *sweep) refuseListsAsPatterns(c *vfs.Call, top wire.Ino) error {
+	for _, pattern := range s.exclude.arguments {
+		info, err := os.Stat(pattern)
+		if err != nil || !info.Mode().IsRegular() || !path.IsAbs(pattern) || localmount.PathInFileSystem(path.Dir(pattern)) != "" {
+			continue
+		}
+		inTree, treeErr := hasPath(c, top, components(pattern))
+		inRoot, rootErr := hasPath(c, c.Root().Ino, components(pattern))
+		if err := errors.Join(treeErr, rootErr); err != nil {
+			return err
+		}
+		if !inTree && !inRoot && !strings.HasPrefix(pattern, s.exclude.top+"/") {
+			return fmt.Errorf("the exclusion %q is a file of this host, and matches nothing: to read patterns from it, write --exclude-from",
+				pattern)
+		}
+	}
+	return nil
 }

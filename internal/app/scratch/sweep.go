@@ -104,6 +104,9 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 		if err != nil {
 			return fmt.Errorf("%s: %w", tree.Path, err)
 		}
+		if err := s.refuseListsAsPatterns(c, ino); err != nil {
+			return err
+		}
 		if err := s.findSuspects(c, tree, ino); err != nil {
 			return err
 		}

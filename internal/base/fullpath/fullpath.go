@@ -4,10 +4,10 @@ package fullpath
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // Of replaces filepath.Abs, which takes ".." for the parent of a symbolic link, also of one in $PWD. The kernel
@@ -18,7 +18,7 @@ func Of(path string) (string, error) {
 		return filepath.Abs(path)
 	}
 	if !filepath.IsAbs(path) {
-		dir, err := os.Getwd()
+		dir, err := syscall.Getwd() // unlike $PWD, this has no links
 		if err != nil {
 			return "", err
 		}
@@ -30,7 +30,7 @@ func Of(path string) (string, error) {
 	}
 	above := strings.Join(names[:end], "/")
 	resolved, err := filepath.EvalSymlinks(above)
-	if errors.Is(err, fs.ErrNotExist) { // the kernel gives it no other meaning
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // no link is known
 		resolved, err = above, nil
 	}
 	return filepath.Join(resolved, filepath.Join(names[end:]...)), err

@@ -85,6 +85,9 @@ func Duration(s string) (time.Duration, error) {
 
 // DurationWithUnit is Duration for values that are too dangerous to guess the unit of.
 func DurationWithUnit(s string) (time.Duration, error) {
+	if monthsAndDays.MatchString(s) {
+		return 0, fmt.Errorf("%q has minutes before days, and m never means months: write days alone, as in 45d", s)
+	}
 	inHours := longUnit.ReplaceAllStringFunc(unitSpace.ReplaceAllString(s, "$1"), func(part string) string {
 		days, err := strconv.ParseFloat(part[:len(part)-1], 64)
 		if err != nil {
@@ -110,8 +113,9 @@ func DurationWithUnit(s string) (time.Duration, error) {
 }
 
 var (
-	months     = regexp.MustCompile(`^\s*(\d{1,3})\s*(?:M|(?i:mo|mon|months?))\s*$`)
-	fewMinutes = regexp.MustCompile(`^\s*0*(?:(?:[1-9]|1\d|2[0-4])(?:\.\d*)?|\.5|36|48)\s*m\s*$`)
+	months        = regexp.MustCompile(`^\s*(\d{1,3})\s*(?:M|(?i:mo|mon|months?))\s*$`)
+	monthsAndDays = regexp.MustCompile(`\d\s*m\s*[\d.]+\s*[dw]`)
+	fewMinutes    = regexp.MustCompile(`^\s*\+?0*(?:(?:[1-9]|1\d|2[0-4])(?:\.\d*)?|\.5|36|48)\s*m\s*$`)
 )
 
 // MayBeMonths reports whether a duration is a number of minutes that its writer may have meant as months.

@@ -4,16 +4,20 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 )
 
+// climbs matches a full path whose last step is "..".
+var climbs = regexp.MustCompile(`(?s)^(/.*)?/\.\.(/\.?)*$`)
+
 // CheckPath refuses a path for --direct that its user may have meant from the working directory. Counted
 // from the root of the file system, `.` would be everything.
 func CheckPath(name string) error {
-	if path.Base(name) == ".." && path.IsAbs(name) { // as from a loop over `ls -a`
+	if climbs.MatchString(name) { // as from a loop over `ls -a`
 		return fmt.Errorf("%q ends with \"..\": if you mean %q, write that", name, path.Clean(name))
 	}
 	if name == "" || path.IsAbs(name) {

@@ -2,54 +2,59 @@ package treecopy
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
-	"path/filepath"
+	"path"
+	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
 )
 
-// checkBases refuses an exclusion that begins with the path of the destination. As in rsync, a pattern counts from
-// inside that directory, so the entries that were meant to stay would be deleted.
+// checkBases refuses an exclusion that begins with a path of the destination. As in rsync, a pattern counts from
+// inside that directory, so the entries that were meant to stay would be deleted or overwritten.
 func (c *Copy) checkBases() error {
-	if !c.Delete {
+	if len(c.Exclude) == 0 {
 		return nil
 	}
-	for _, pattern := range c.Exclude {
-		if meant := belowDestination(exclude.Bare(pattern), c.Destination); meant != "" {
-			return fmt.Errorf("the exclusion %q begins with the path of the destination, and would keep nothing from --delete: write %q",
-				pattern, meant)
+	fromRoot := localmount.PathInFileSystem(c.Destination)
+	for _, text := range c.Exclude {
+		pattern := exclude.Bare(text)
+		for i := 1; i < len(pattern)-1; i++ {
+			above, rest := pattern[:i], pattern[i:]
+			if rest[0] == '/' && (above == fromRoot || sameDirectory(above, c.Destination)) && c.misses(pattern, rest) {
+				return fmt.Errorf("the exclusion %q begins with the path of the destination, and would not protect anything there: write %q",
+					text, rest)
+			}
 		}
 	}
 	return nil
 }
 
-// belowDestination returns what follows a local path of the destination in a pattern. It returns "" if there is no
-// such path, or if the pattern also leads somewhere from inside the destination.
-func belowDestination(pattern, destination string) string {
-	for i := 1; i < len(pattern)-1; i++ {
-		if pattern[i] != '/' {
-			continue
-		}
-		above, rest := pattern[:i], pattern[i:]
-		if sameDirectory(above, destination) && !mayExist(destination, above) && mayExist(destination, rest) {
-			return rest
-		}
+// misses reports whether a pattern leads nowhere in the destination, although its rest names entries that are in
+// danger. A relative pattern may be meant for deeper directories, so for it only a deletion counts.
+func (c *Copy) misses(pattern, rest string) bool {
+	meant := matchesIn(c.Destination, rest)
+	if len(meant) == 0 || len(matchesIn(c.Destination, pattern)) > 0 {
+		return false
 	}
-	return ""
+	inSource := matchesIn(c.Source, rest)
+	onlyInDestination := func(name string) bool { return !slices.Contains(inSource, name) }
+	return path.IsAbs(pattern) || c.Delete && slices.ContainsFunc(meant, onlyInDestination)
+}
+
+// matchesIn lists the paths that a pattern matches from the top of a directory, as far as the shell has its syntax.
+func matchesIn(dir, pattern string) []string {
+	paths, err := fs.Glob(os.DirFS(dir), strings.Trim(pattern, "/"))
+	if err != nil {
+		return nil
+	}
+	return paths
 }
 
 func sameDirectory(a, b string) bool {
 	infoA, errA := os.Stat(a)
 	infoB, errB := os.Stat(b)
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
-}
-
-// mayExist looks for the names of a pattern that precede its first wildcard.
-func mayExist(dir, pattern string) bool {
-	if i := strings.IndexAny(pattern, `*?[{\`); i >= 0 {
-		pattern = filepath.Dir(pattern[:i] + "x")
-	}
-	_, err := os.Lstat(dir + "/" + pattern)
-	return err == nil
 }
