@@ -379,6 +379,8 @@ type MonStanding struct {
 	Term    uint64      `wire:"optional,7"` // of the entry at Index
 	Offices []MonOffice `wire:"optional,7"` // the oldest first
 	HasOSDs bool        `wire:"optional,7"` // an OSD has booted under its lead since it started
+
+	Lineage []byte `wire:"optional,7"` // its last leaders and changes of the members, as mon/server encodes them
 }
 
 // MonOffice is a Raft term in which a monitor has served as the only voter.

@@ -19,6 +19,7 @@ type witnessTransport struct {
 	first      firstElection
 	vetting    *vetting
 	founder    *founderGuard
+	claim      func() []byte // see claim
 
 	mu   sync.Mutex
 	last map[raft.ServerID]witness
@@ -40,7 +41,9 @@ func (t *witnessTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 		return errYielded
 	}
 	w := witness{req.Term, time.Now()}
-	err := t.founder.send(id, req.Term, func() error { return t.NetworkTransport.AppendEntries(id, to, req, resp) })
+	claiming := *req
+	claiming.Leader = t.claim() //nolint:staticcheck // see claim
+	err := t.founder.send(id, req.Term, func() error { return t.NetworkTransport.AppendEntries(id, to, &claiming, resp) })
 	if err == nil && resp.Term <= w.term {
 		t.record(id, w)
 	}

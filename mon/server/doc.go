@@ -13,7 +13,10 @@
 // a cluster (quorum.go): only if all say no it is one of the founders; else it has lost its
 // store, and joins under a new identity, for the old one may have voted.
 //
-// Locks: Daemon.admitting before Daemon.mu before fsm.mu.
+// A store that has gone back in time may serve a second cluster: alone (stale.go), or with voters
+// that have been replaced since (superseded.go).
+//
+// Locks: Daemon.admitting before Daemon.mu before lineageRecord.mu before fsm.mu.
 //
 // Start at server.go; serve.go is the conversation, fsm.go what raft calls, raft.go its set-up.
 package server

@@ -77,7 +77,9 @@ func (t *witnessTransport) askPreVote(id raft.ServerID, to raft.ServerAddress, r
 
 // RequestVote implements raft.Transport.
 func (t *witnessTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return pastStaleStreams(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
+	claiming := *req
+	claiming.Candidate = t.claim() //nolint:staticcheck // see claim
+	return pastStaleStreams(func() error { return t.NetworkTransport.RequestVote(id, to, &claiming, resp) })
 }
 
 // pooledStreams is how many idle streams Raft keeps for each peer.

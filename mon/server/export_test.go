@@ -1,6 +1,9 @@
 package server
 
 import (
+	"encoding/json"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -62,6 +65,16 @@ func (d *Daemon) LastIndex() uint64 { return d.raft.Load().LastIndex() }
 
 // Offices lists the terms of sole voters that the monitor knows of.
 func (d *Daemon) Offices() []wire.MonOffice { return d.offices.list() }
+
+// LineageIsNoted reports whether the file has all milestones.
+func (d *Daemon) LineageIsNoted() bool {
+	var stored lineage
+	b, err := os.ReadFile(d.lineagePath())
+	return err == nil && json.Unmarshal(b, &stored) == nil && slices.Equal(stored.Milestones, d.lineage().Milestones)
+}
+
+// Meet shows this monitor the answer of another one, which need not be on its network.
+func (d *Daemon) Meet(other *Daemon) { d.checkOwnStore(other.addr, other.standing()) }
 
 // Abstains reports whether the monitor has yielded in its present term.
 func (d *Daemon) Abstains() bool {

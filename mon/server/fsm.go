@@ -22,6 +22,7 @@ type fsm struct {
 	mu      sync.Mutex
 	state   mon.State
 	history clustermap.History // a subscriber from further back gets the whole map
+	lineage lineage
 	broken  error
 
 	settingsChanged chan struct{} // closed and replaced when state.Settings changes
@@ -50,6 +51,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 		return applied{f.state, f.broken}
 	}
 	old := f.state
+	f.lineage = f.lineage.afterChange(l, old.OSD.Epoch)
 	f.mu.Unlock() // only raft's goroutine changes the state, and the leader's steps must not wait
 	next, err := old.Apply(c)
 	next = next.Logged(old, c, eventlog.TimeOf(l.AppendedAt)) // the leader's clock, so all monitors agree
@@ -62,6 +64,21 @@ func (f *fsm) Apply(l *raft.Log) any {
 	}
 	f.take(next)
 	return applied{next, err}
+}
+
+// StoreConfiguration implements raft.ConfigurationStore.
+func (f *fsm) StoreConfiguration(index uint64, c raft.Configuration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.broken == nil {
+		f.lineage = f.lineage.afterConfiguration(index, c, f.state.OSD.Epoch)
+	}
+}
+
+func (f *fsm) appliedLineage() lineage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.lineage
 }
 
 func (f *fsm) take(s mon.State) {
@@ -102,14 +119,49 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.broken != nil {
 		return nil, f.broken
 	}
-	return snapshot{f.state}, nil
+	return snapshot{f.state, f.lineage}, nil
 }
 
-type snapshot struct{ state mon.State }
+type snapshot struct {
+	state   mon.State
+	lineage lineage
+}
+
+// snapshotRecord is a snapshot of a state that requires level 7. Older releases read only a bare state.
+type snapshotRecord struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	State    []byte
+	Lineage  lineage
+}
+
+// snapshotVersion is the first byte of a snapshotRecord. That of a bare state is 1.
+const snapshotVersion = 2
+
+// WireVersion tells the record from a bare state.
+func (*snapshotRecord) WireVersion() byte { return snapshotVersion }
+
+func (s snapshot) encode() []byte {
+	if !s.state.Requires(wire.Level7) {
+		return s.state.Encode()
+	}
+	return encodeRecord(&snapshotRecord{State: s.state.Encode(), Lineage: s.lineage})
+}
+
+func decodeSnapshot(b []byte) (snapshot, error) {
+	record := snapshotRecord{State: b}
+	if len(b) > 0 && b[0] == snapshotVersion {
+		record.State = nil
+		if err := wire.Unmarshal(b, &record); err != nil {
+			return snapshot{}, fmt.Errorf("monitor snapshot: %w", err)
+		}
+	}
+	state, err := mon.DecodeState(record.State)
+	return snapshot{state, record.Lineage}, err
+}
 
 // Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	if _, err := sink.Write(s.state.Encode()); err != nil {
+	if _, err := sink.Write(s.encode()); err != nil {
 		sink.Cancel()
 		return fmt.Errorf("write monitor snapshot: %w", err)
 	}
@@ -126,12 +178,13 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return fmt.Errorf("read monitor snapshot: %w", err)
 	}
-	s, err := mon.DecodeState(b)
+	s, err := decodeSnapshot(b)
 	if err != nil {
 		return err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.take(s)
+	f.lineage = s.lineage
+	f.take(s.state)
 	return nil
 }

@@ -88,7 +88,7 @@ func (d *Daemon) isCurrent(m QuorumMember) bool {
 	index := d.raft.Load().LastIndex()
 	in, _ := d.fsm.now().Mon.ByName(nameOf(m.Member))
 	s, err := d.hello(in.Addr)
-	return err == nil && s.Member == m.Member && s.Index+caughtUpLogs >= index && (m.Voter || d.lastAdded.reached(s.Index))
+	return err == nil && s.Member == m.Member && !d.estranged(s) && s.Index+caughtUpLogs >= index && (m.Voter || d.lastAdded.reached(s.Index))
 }
 
 // promoteOthers gives a vote to each current member without one, except the monitor named.

@@ -55,5 +55,7 @@ func (g *founderGuard) leadsItself(addr string) bool {
 
 // InstallSnapshot implements raft.Transport.
 func (t *witnessTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.founder.send(id, req.Term, func() error { return t.NetworkTransport.InstallSnapshot(id, to, req, resp, data) })
+	claiming := *req
+	claiming.Leader = t.claim()
+	return t.founder.send(id, req.Term, func() error { return t.NetworkTransport.InstallSnapshot(id, to, &claiming, resp, data) })
 }

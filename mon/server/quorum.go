@@ -221,6 +221,7 @@ func (d *Daemon) standing() *wire.MonStanding {
 	s.Made = s.Made || r.LastIndex() > 1
 	s.Index, s.Term = d.endOfLog()
 	s.Offices = d.offices.list()
+	s.Lineage = encodeRecord(new(d.lineage()))
 	s.HasOSDs = d.hasOSDs.Load()
 	members := d.Quorum()
 	s.Follows = d.followedVoter(members)
@@ -355,7 +356,7 @@ func (d *Daemon) hello(addr string) (*wire.MonStanding, error) {
 	if !ok {
 		return nil, fmt.Errorf("monitor at %s answers %v", addr, r.WireType())
 	}
-	d.checkOwnStore(witnessedIn(addr, s))
+	d.checkOwnStore(addr, s)
 	return s, nil
 }
 
@@ -377,7 +378,7 @@ func (d *Daemon) watchQuorum() {
 		lost = time.Now()
 		for _, addr := range d.contacts() {
 			s, err := d.hello(addr)
-			if err != nil || s.Voters != nil && d.outdated(s) {
+			if err != nil || s.Voters != nil && d.outdated(s) || d.estranged(s) {
 				continue
 			}
 			if d.leftOut(s) {

@@ -31,6 +31,7 @@ type cable struct {
 	msgr.Network
 	mu    sync.Mutex
 	cut   map[string]bool // hosts that only hear themselves
+	aside map[string]bool // hosts that only hear each other
 	conns map[net.Conn][2]string
 }
 
@@ -70,7 +71,7 @@ func (p plug) Dial(ctx context.Context, addr string) (net.Conn, error) {
 func (c *cable) apart(a, b string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return a != b && (c.cut[a] || c.cut[b])
+	return a != b && (c.cut[a] || c.cut[b] || c.aside[a] != c.aside[b])
 }
 
 // pull cuts a host off; its streams break.
@@ -80,6 +81,22 @@ func (c *cable) pull(host string) {
 	c.cut[host] = true
 	for nc, ends := range c.conns {
 		if ends[0] != ends[1] && (ends[0] == host || ends[1] == host) {
+			nc.Close()
+			delete(c.conns, nc)
+		}
+	}
+}
+
+// split puts some hosts on a switch of their own, or none. The streams to the others break.
+func (c *cable) split(hosts ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.aside = map[string]bool{}
+	for _, host := range hosts {
+		c.aside[host] = true
+	}
+	for nc, ends := range c.conns {
+		if c.aside[ends[0]] != c.aside[ends[1]] {
 			nc.Close()
 			delete(c.conns, nc)
 		}

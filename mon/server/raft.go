@@ -79,6 +79,7 @@ func (d *Daemon) openRaft(how beginning) error {
 		Stream: p.peers, MaxPool: pooledStreams, MaxRPCsInFlight: 1, Timeout: 5 * time.Second, Logger: logger}))
 	p.trans.first = d.newFirstElection()
 	p.trans.vetting = d.newVetting()
+	p.trans.claim = d.ownClaim
 	p.trans.founder = &founderGuard{d: d}
 	d.loop(func() { p.trans.vetting.run(p.trans.NetworkTransport.Consumer()) })
 	if !d.has && how == bootstrap {

@@ -45,7 +45,7 @@ func Restore(dir, name string, state mon.State) error {
 	quorum := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.member), Address: addr}}}
 	sink, err := parts.snaps.Create(raft.SnapshotVersionMax, restoredIndex(), 1, quorum, 1, transport)
 	if err == nil {
-		err = snapshot{state}.Persist(sink)
+		err = snapshot{state: state}.Persist(sink)
 	}
 	return errors.Join(err, parts.close())
 }

@@ -80,7 +80,7 @@ func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 	switch m := f.Msg.(type) {
 	case *wire.MonHello:
 		if m.Standing != nil {
-			h.d.checkOwnStore(witnessedIn(c.Peer().Addr, m.Standing))
+			h.d.checkOwnStore(c.Peer().Addr, m.Standing)
 			if h.d.leadsHere(m.Standing) {
 				h.d.loop(func() { h.d.copyOffices(m.Standing) }) // it may write to the disk
 			}

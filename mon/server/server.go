@@ -160,6 +160,8 @@ type Daemon struct {
 
 	voters      votersRecord
 	offices     officeRecord
+	past        lineageRecord
+	judging     atomic.Bool                       // checkSuperseded is asking the other monitors
 	stale       atomic.Bool                       // another monitor has exposed the store as an old image
 	hasOSDs     atomic.Bool                       // see wire.MonStanding
 	firstServed atomic.Pointer[clustermap.OSDMap] // when it first took office; nil until then
@@ -217,6 +219,9 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	if err := d.offices.load(cfg.Dir); err != nil {
 		d.log.Warn().Err(err).Msg("beginning a new list of the terms of office")
+	}
+	if err := d.loadLineage(); err != nil {
+		d.log.Warn().Err(err).Msg("taking the lineage from the log alone")
 	}
 	guard := access.NewGuard(wire.KindMon, cfg.Log)
 	guard.OnCommand, d.events.added = d.logCommand, make(chan struct{}, 1)

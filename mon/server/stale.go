@@ -90,17 +90,25 @@ func (d *Daemon) lacksEntryOf(w witnessed) bool {
 	return w.term < term && d.parts.store.GetLog(w.index, &own) == nil && own.Term != w.term
 }
 
-// checkOwnStore ends this monitor if w shows that its store is stale. It does not wait.
-func (d *Daemon) checkOwnStore(w witnessed) {
+// checkOwnStore ends this monitor if the one at addr shows that its store is stale. It does not wait.
+func (d *Daemon) checkOwnStore(addr string, s *wire.MonStanding) {
 	own := d.voters.current.Load()
-	if own == nil || !d.soleIn(d.Quorum()) {
+	if own == nil {
 		return
 	}
+	if !d.soleIn(d.Quorum()) {
+		d.checkSuperseded(addr, s)
+		return
+	}
+	if s.Follows == "" && s.Voters != nil && !s.Voters.Sole && d.lineage().supersedes(d.lineageOf(s)) {
+		return // the cluster has shrunk to this monitor, and the index of that second quorum means nothing
+	}
+	w := witnessedIn(addr, s)
 	exposed := w.exposes(d.member, *own, d.raft.Load().LastIndex()) || w.succeeds(*own, d.offices.list()) || d.lacksEntryOf(w)
 	if !exposed || d.stale.Swap(true) {
 		return
 	}
-	d.loop(func() { d.giveUpStore(w) })
+	d.loop(func() { d.giveUpSoleStore(w) })
 }
 
 // giveWay returns the error that ends a monitor whose name a newer quorum has under another identity.
@@ -113,23 +121,28 @@ func (d *Daemon) giveWay(witness string, members []string) error {
 	return errors.Join(fmt.Errorf("%w by %v: %w", ErrReplaced, members, mark.Damage(d.cfg.Dir)), mark.Save(d.cfg.Dir))
 }
 
-// giveUpStore marks the store as stale, and ends the monitor.
-func (d *Daemon) giveUpStore(w witnessed) {
-	serving := d.Leading()
+func (d *Daemon) giveUpSoleStore(w witnessed) {
 	shared, forked := d.lastSharedEpoch(w)
 	if forked && !d.awaitOwnLog() {
 		return // the next start is exposed again
 	}
-	mark := raftstore.StaleMark{Witness: w.addr, Voteless: w.follows != "", Served: forked}
-	save := func() error {
-		if forked {
-			mark.OSDs = bootedAfter(d.fsm.now().OSD, shared)
+	d.giveUpStore(raftstore.StaleMark{Witness: w.addr, Voteless: w.follows != "", Served: forked}, shared)
+}
+
+// giveUpStore marks the store as stale, and ends the monitor. If it has served a second cluster, that
+// began after the epoch shared.
+func (d *Daemon) giveUpStore(mark raftstore.StaleMark, shared wire.Epoch) {
+	save := func() (err error) {
+		if mark.Served {
+			var state mon.State
+			state, err = d.stateOfLog()
+			mark.OSDs = bootedAfter(state.OSD, shared)
 		}
-		return mark.Save(d.cfg.Dir)
+		return errors.Join(err, mark.Save(d.cfg.Dir))
 	}
 	// Daemons that are sent away would take their maps to the real cluster, and stop it by refusing
 	// its map. So their server gets the time to find the mark, and to end them.
-	if serving && d.fsm.now().Servers != nil && save() == nil {
+	if d.Leading() && d.fsm.now().Servers != nil && save() == nil {
 		d.sleep(serverPatience)
 	}
 	d.resign()

@@ -98,16 +98,21 @@ func (s *site) putBack(monitors int) {
 // wantExposed waits until mon.a gives up, and returns the mark on its store.
 func (s *site) wantExposed() raftstore.StaleMark {
 	s.t.Helper()
+	return s.wantStale("a")
+}
+
+func (s *site) wantStale(name string) raftstore.StaleMark {
+	s.t.Helper()
 	select {
-	case err := <-s.up["a"].Failed():
+	case err := <-s.up[name].Failed():
 		if !errors.Is(err, raftstore.ErrStale) {
 			s.t.Fatal(err)
 		}
 	case <-within(s.t).Done():
-		s.t.Fatal("mon.a goes on with its old store")
+		s.t.Fatalf("mon.%s goes on with its old store", name)
 	}
-	s.stop("a")
-	dir := filepath.Join(s.dir, "a")
+	s.stop(name)
+	dir := filepath.Join(s.dir, name)
 	if _, err := raftstore.Check(dir); !errors.Is(err, raftstore.ErrDamaged) {
 		s.t.Fatalf("the next start finds: %v", err)
 	}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"io"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -27,6 +28,7 @@ type office struct {
 type vetting struct {
 	// ask greets a leader. It returns an error if that does not answer.
 	ask      func(leader string) (stale bool, err error)
+	check    func(claim []byte) error
 	requests chan raft.RPC
 	done     <-chan struct{}
 
@@ -37,7 +39,7 @@ type vetting struct {
 }
 
 func (d *Daemon) newVetting() *vetting {
-	return &vetting{ask: d.askLeaderIfStale, requests: make(chan raft.RPC), done: d.ctx.Done(), trusted: map[string]uint64{}}
+	return &vetting{ask: d.askLeaderIfStale, check: d.checkClaim, requests: make(chan raft.RPC), done: d.ctx.Done(), trusted: map[string]uint64{}}
 }
 
 func (d *Daemon) askLeaderIfStale(leader string) (stale bool, _ error) {
@@ -88,20 +90,35 @@ func (v *vetting) admits(o office) bool {
 
 // screen passes a request on, or refuses it.
 func (v *vetting) screen(rpc raft.RPC, pass func(raft.RPC)) {
-	admitted := true
+	var err error
 	switch req := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
-		v.trust(office{string(req.ID), req.Term})
+		if err = v.check(req.Candidate); err == nil { //nolint:staticcheck // see claim
+			v.trust(office{string(req.ID), req.Term})
+		}
 	case *raft.AppendEntriesRequest:
-		admitted = v.admits(office{string(req.ID), req.Term})
+		err = v.checkLeader(office{string(req.ID), req.Term}, req.Leader) //nolint:staticcheck // see claim
 	case *raft.InstallSnapshotRequest:
-		admitted = v.admits(office{string(req.ID), req.Term})
+		if err = v.checkLeader(office{string(req.ID), req.Term}, req.Leader); err != nil {
+			_, unread := io.Copy(io.Discard, rpc.Reader) // the transport would take the snapshot for the next request
+			err = errors.Join(err, unread)
+		}
 	}
-	if admitted {
-		pass(rpc)
-	} else {
-		rpc.Respond(nil, errUnvetted)
+	if err != nil {
+		rpc.Respond(nil, err) // it has no term, so it deposes nobody
+		return
 	}
+	pass(rpc)
+}
+
+func (v *vetting) checkLeader(o office, claim []byte) error {
+	if err := v.check(claim); err != nil {
+		return err
+	}
+	if !v.admits(o) {
+		return errUnvetted
+	}
+	return nil
 }
 
 // run screens each request on a goroutine of its own, so that a greeting delays no vote. A stream

@@ -112,10 +112,10 @@ func (d *Daemon) noteVoters() error {
 	return nil
 }
 
-// watchVoters keeps the record of a follower current, and repeats a write that has failed.
+// watchVoters keeps the records of a follower current, and repeats a write that has failed.
 func (d *Daemon) watchVoters() {
 	for said := ""; d.sleep(askAgain); {
-		err := d.noteVoters()
+		err := errors.Join(d.noteVoters(), d.noteLineage())
 		if term, serves := d.termServed(); serves {
 			err = errors.Join(err, d.noteOffice(term))
 		}

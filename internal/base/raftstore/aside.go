@@ -22,7 +22,7 @@ func SetAside(dir string, damage error) error {
 	if err := writeReport(dir, damage); err != nil {
 		return err
 	}
-	for _, name := range []string{dbName, snapshotsDir, spare.PathOf(MemberFile), MemberFile, VotersFile, OfficesFile, staleFile} {
+	for _, name := range []string{dbName, snapshotsDir, spare.PathOf(MemberFile), MemberFile, VotersFile, OfficesFile, LineageFile, staleFile} {
 		from, to := filepath.Join(dir, name), filepath.Join(dir, asideDir, name)
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue

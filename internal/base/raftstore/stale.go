@@ -16,6 +16,8 @@ const (
 	VotersFile = "voters.json"
 	// OfficesFile lists the terms in which a monitor of this cluster has served as the only voter.
 	OfficesFile = "offices.json"
+	// LineageFile lists the last leaders and changes of the members that the monitor knows to be committed.
+	LineageFile = "lineage.json"
 	staleFile   = "stale.json"
 )
 
@@ -27,19 +29,24 @@ type StaleMark struct {
 	Witness  string `json:"witness"`            // the address of a monitor with a newer log
 	Replaced bool   `json:"replaced,omitempty"` // the quorum has its name under another identity
 	Voteless bool   `json:"voteless,omitempty"` // the witness has no vote, so nobody may be able to refill the store
-	// Served says that the monitor has led a cluster of its own since the image was taken. OSDs have booted in that.
+	// Superseded says that the monitor has gone on with voters that the cluster had replaced.
+	Superseded bool `json:"superseded,omitempty"`
+	// Served says that the monitor has served a second cluster since the image was taken. OSDs have booted in that.
 	Served bool    `json:"served"`
 	OSDs   []int32 `json:"osds,omitempty"`
 }
 
 // Damage describes the marked store in dir.
 func (m StaleMark) Damage(dir string) error {
-	when, more := "when this monitor was the only voter", ""
+	when, role, more := "when this monitor was the only voter", "led", ""
 	if m.Replaced {
 		when = "before this monitor was last refilled"
 	}
+	if m.Superseded {
+		when, role = "before the cluster changed its monitors", "been part of"
+	}
 	if m.Served {
-		more = ". It has led a second cluster, and the writes made in that are dropped"
+		more = ". It has " + role + " a second cluster, and the writes made in that are dropped"
 	}
 	if m.Voteless {
 		more += ". The other monitor has no vote: run `capstan mon backup` and `capstan mon restore` on its server, and leave this one as it is"

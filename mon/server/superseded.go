@@ -1,0 +1,170 @@
+package server
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/capstan-fs/capstan/internal/base/atomicfile"
+	"github.com/capstan-fs/capstan/internal/base/raftstore"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// An image from before a change of the voters can form a quorum with monitors that have missed that change,
+// such as the one that was removed. Its terms and indexes may be above or below the real ones, so monitors
+// compare their lineages. They take no Raft request from an estranged monitor, and a superseded one gives
+// up its store. docs/internals/replication.md says what each crash and partition does to that.
+
+var errEstranged = errors.New("this monitor has another history, with other voters")
+
+// lineageRecord keeps the lineage in a file, since after a restart Raft applies the log only under a leader.
+type lineageRecord struct {
+	mu      sync.Mutex
+	earlier lineage // from the file, until the applied entries have overtaken or contradicted it
+
+	noted []milestone // those in the file; only watchVoters uses it
+}
+
+func (d *Daemon) lineagePath() string { return filepath.Join(d.cfg.Dir, raftstore.LineageFile) }
+
+// loadLineage reads the file, or removes one that has outlived its log.
+func (d *Daemon) loadLineage() error {
+	if !d.has {
+		return os.RemoveAll(d.lineagePath())
+	}
+	b, err := os.ReadFile(d.lineagePath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var stored lineage
+	if err == nil {
+		err = json.Unmarshal(b, &stored)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", d.lineagePath(), err)
+	}
+	d.past.earlier, d.past.noted = stored, stored.Milestones
+	return nil
+}
+
+// lineage is the longest that this monitor knows to be committed. It does not read the disk.
+func (d *Daemon) lineage() lineage {
+	d.past.mu.Lock()
+	defer d.past.mu.Unlock()
+	applied := d.fsm.appliedLineage()
+	if applied.End < d.past.earlier.End && !applied.forkedFrom(d.past.earlier) {
+		return d.past.earlier
+	}
+	d.past.earlier = lineage{}
+	return applied
+}
+
+// noteLineage writes the file if there is a new milestone.
+func (d *Daemon) noteLineage() error {
+	l := d.lineage()
+	if slices.Equal(l.Milestones, d.past.noted) {
+		return nil
+	}
+	b, err := json.Marshal(l)
+	if err == nil {
+		err = atomicfile.Write(d.lineagePath(), b, 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("note the lineage of the log: %w", err)
+	}
+	d.past.noted = l.Milestones
+	return nil
+}
+
+// claim is what a leader or a candidate says of its log in each request. It takes the place of the field in
+// which Raft repeats the sender's address. No release reads that field, since the header has the address too.
+type claim struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Last     uint64   // the end of the log, which may not be committed
+	Lineage  lineage
+}
+
+// claimPrefix begins no address.
+var claimPrefix = []byte{0}
+
+// ownClaim returns nil while Raft is starting.
+func (d *Daemon) ownClaim() []byte {
+	r := d.raft.Load()
+	if r == nil {
+		return nil
+	}
+	return slices.Concat(claimPrefix, encodeRecord(&claim{Lineage: d.lineage(), Last: r.LastIndex()}))
+}
+
+// checkClaim fails if the sender of a request must not lead this monitor, or have its vote. A second quorum
+// that has not committed anything yet shows by its short log, since a rightful leader has all that is committed.
+func (d *Daemon) checkClaim(field []byte) error {
+	encoded, claims := bytes.CutPrefix(field, claimPrefix)
+	if !claims {
+		return nil
+	}
+	var c claim
+	if err := wire.Unmarshal(encoded, &c); err != nil {
+		return err
+	}
+	if own := d.lineage(); own.estrangedFrom(c.Lineage) || c.Last < own.End && own.changedVotersWithout(c.Lineage) {
+		return errEstranged
+	}
+	return nil
+}
+
+// lineageOf returns an empty lineage in place of one that cannot be read.
+func (d *Daemon) lineageOf(s *wire.MonStanding) lineage {
+	l, err := lineageIn(s)
+	if err != nil {
+		d.log.Warn().Err(err).Msg("cannot compare the histories of two monitors")
+	}
+	return l
+}
+
+// estranged reports whether the monitor that has answered is of another cluster than this one by now.
+func (d *Daemon) estranged(s *wire.MonStanding) bool {
+	return d.lineage().estrangedFrom(d.lineageOf(s))
+}
+
+// checkSuperseded ends one of several voters if s is of a leader whose history supersedes its own. It does not wait.
+func (d *Daemon) checkSuperseded(addr string, s *wire.MonStanding) {
+	if !s.Leads || d.stale.Load() || votersIn(d.Quorum()) < 2 {
+		return
+	}
+	theirs := d.lineageOf(s)
+	if !theirs.supersedes(d.lineage()) || d.judging.Swap(true) {
+		return
+	}
+	d.loop(func() {
+		defer d.judging.Store(false)
+		if d.isCopy(s.Members, theirs) || d.stale.Swap(true) {
+			return
+		}
+		mark := raftstore.StaleMark{Witness: addr, Superseded: true}
+		var shared wire.Epoch
+		if own := d.lineage().apartFrom(theirs); len(own) > 0 {
+			mark.Served, shared = true, own[0].OSDEpoch
+		}
+		d.giveUpStore(mark, shared)
+	})
+}
+
+// isCopy reports whether half of the members of another quorum run here too, and lack its history.
+// That quorum then consists of copies of this cluster's servers, and must not end the originals.
+func (d *Daemon) isCopy(members []string, theirs lineage) bool {
+	here := map[string]bool{d.member: true}
+	for _, s := range d.helloAll(d.contacts()) {
+		if d.lineageOf(s).forkedFrom(theirs) {
+			here[s.Member] = true
+		}
+	}
+	twice := slices.DeleteFunc(slices.Clone(members), func(m string) bool { return !here[m] })
+	return 2*len(twice) >= len(members)
+}
