@@ -97,7 +97,7 @@ func (c *cable) split(hosts ...string) {
 	}
 	for nc, ends := range c.conns {
 		if c.aside[ends[0]] != c.aside[ends[1]] {
-			nc.Close()
+			_ = nc.Close() // it may be closed already
 			delete(c.conns, nc)
 		}
 	}
