@@ -245,9 +245,10 @@ for line in sys.stdin:
         for statement in line[2:line.index("; }")].split(";"):
             if statement.strip() == "exec":  # that closes db-shm in the child, which writes the mapping back
                 os.system("true")
-            elif statement == "exit":
-                print("ok", end="\0", flush=True)
-                os._exit(0)
+            elif statement.strip() == "sync":
+                os.system("sync -f .")
+            elif statement == "close":
+                db.close()
             else:
                 print(db.execute(statement).fetchall())
         print("ok")
@@ -257,8 +258,9 @@ for line in sys.stdin:
 `
 	const insert = "insert into t values (randomblob(3000))"
 	for name, c := range map[string]struct{ beforeCrash, syncedRows string }{
-		"the index goes back":       {"pragma synchronous=full; " + insert + "; " + insert + "; exec", "3"},
-		"the index has lost frames": {"pragma synchronous=normal; " + insert, "1"},
+		"the index goes back to an empty log": {"pragma wal_checkpoint(truncate); sync; " + insert + "; " + insert + "; exec", "3"},
+		"the index goes back":                 {"pragma synchronous=full; " + insert + "; " + insert + "; exec", "3"},
+		"the index has lost frames":           {"pragma synchronous=normal; " + insert, "1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.Need(t, "sqlite3")
@@ -280,8 +282,8 @@ for line in sys.stdin:
 			}
 			says(t, cluster, []string{"locks", "/changed/db-shm"}, "lost", s.mnt)
 			cluster.Must("lost", "--accept", s.mnt)
-			sh(t, s.mnt, `sqlite3 changed/db "insert into t values (1)" || true`) // it may fail, but must do no harm
-			server("exit", "ok")
+			sh(t, s.mnt, `! sqlite3 changed/db "insert into t values (1)"`)
+			server("close", "ok")
 			const check = "select count(*) from t where length(v) = 3000; pragma integrity_check"
 			if got := sh(t, s.other, `sqlite3 changed/db "$1"`, check); got != c.syncedRows+"\nok\n" {
 				t.Errorf("the database has %q, want %s rows", got, c.syncedRows)

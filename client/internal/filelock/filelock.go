@@ -9,7 +9,6 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
-	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -85,7 +84,8 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 	in := h.Inode
 	in.Ref()
 	defer in.Unref()
-	if err := l.order(o, in.Ino, lk); err != nil || h.Lost() != nil || in.Holders.Lost(holders.OwnerOf(lk)) {
+	l.LoseSharedMemory(o)
+	if err := l.order(o, in.Ino, lk); err != nil || h.Lost() != nil || l.meetsLostMemory(o, in, lk) {
 		return cmp.Or(err, op.ErrLost)
 	}
 	l.noteRelease(in, lk)
@@ -245,7 +245,6 @@ func (l *Locks) forget(cl *request.Call) {
 // request would overtake an unlock that is redirected or parked. And after a failover a waiter is
 // restored before any unlock is resent, which would then drop its owner's new lock.
 func (l *Locks) order(o *op.Op, ino wire.Ino, lk wire.FileLock) error {
-	l.LoseSharedMemory(o) // its unlocks come first too
 	sameOwner := func(cl *request.Call) bool { return cl.Req.Lock.Owner == lk.Owner }
 	l.mu.Lock()
 	mustWait := l.parked[ino] || slices.ContainsFunc(l.unlocks[ino], sameOwner)

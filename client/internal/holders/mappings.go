@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -30,6 +31,12 @@ func (r *Registry) GuardsPages(ino wire.Ino) bool {
 	return false
 }
 
+// StoresTo reports whether a program that has lost a lock of a file had that file mapped for stores.
+func (r *Registry) StoresTo(ino wire.Ino) bool {
+	var search Search
+	return slices.ContainsFunc(r.all(), func(l *lostLock) bool { return l.Ino == ino && r.writableFilesOf(l, &search)[ino] })
+}
+
 // AnyMapping reports whether a holder of a lost lock had a file mapped for stores. Those are changes that the
 // client has not seen yet, and will refuse.
 func (r *Registry) AnyMapping(search *Search) bool {
@@ -53,8 +60,7 @@ func (r *Registry) writableFilesOf(l *lostLock, search *Search) map[wire.Ino]boo
 	}
 	files = map[wire.Ino]bool{}
 	for pid := range search.withDescendants(r.holdersOf(l, search)) {
-		writable, _ := search.WritableFiles(pid, r.state.Dev)
-		for ino, isMapped := range writable {
+		for ino, isMapped := range search.writableFiles(pid, r.state.Dev) {
 			files[ino] = files[ino] || isMapped
 		}
 	}
@@ -84,38 +90,44 @@ func (s *Search) withDescendants(holders []author.Author) map[uint32]bool {
 	return found
 }
 
-// WritableFiles lists the files of the mount that a process could map for shared stores, and says of each whether
-// it has done so. The list may be incomplete unless the process is visible.
-func (s *Search) WritableFiles(pid uint32, dev uint64) (files map[wire.Ino]bool, visible bool) {
-	if earlier, known := s.writable[pid]; known {
-		return earlier.files, earlier.visible
+// writableFiles lists the files of the mount that a process has mapped for shared stores, or could map so.
+func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
+	if files, known := s.writable[pid]; known {
+		return files
 	}
-	files = map[wire.Ino]bool{}
-	for _, d := range descriptorsOf(pid, dev) {
-		// The mode of the link shows how the file was opened.
-		const readWrite = unix.S_IRUSR | unix.S_IWUSR
-		var link unix.Stat_t
-		if unix.Lstat(fmt.Sprintf("/proc/%d/fd/%d", pid, d.fd), &link) == nil && link.Mode&readWrite == readWrite {
-			files[d.ino] = false
-		}
-	}
-	mapped := mappedFiles(pid, dev)
-	for ino, forStores := range mapped {
+	files := filesOpenFor(pid, dev, unix.S_IRUSR|unix.S_IWUSR)
+	for ino, forStores := range mappedFiles(pid, dev) {
 		if forStores {
 			files[ino] = true
 		}
 	}
 	if s.writable == nil {
-		s.writable = map[uint32]writableFiles{}
+		s.writable = map[uint32]map[wire.Ino]bool{}
 	}
-	s.writable[pid] = writableFiles{files: files, visible: mapped != nil}
+	s.writable[pid] = files
+	return files
+}
+
+// ReadableFiles lists the files of the mount that a process can read, and says of each whether it is mapped.
+func ReadableFiles(pid uint32, dev uint64) (files map[wire.Ino]bool, visible bool) {
+	mapped := mappedFiles(pid, dev)
+	files = filesOpenFor(pid, dev, unix.S_IRUSR)
+	for ino := range mapped {
+		files[ino] = true
+	}
 	return files, mapped != nil
 }
 
-// writableFiles is a result of WritableFiles.
-type writableFiles struct {
-	files   map[wire.Ino]bool
-	visible bool
+// filesOpenFor has a false entry for each file of which a process has a descriptor with these rights.
+func filesOpenFor(pid uint32, dev uint64, rights uint32) map[wire.Ino]bool {
+	files := map[wire.Ino]bool{}
+	for _, d := range descriptorsOf(pid, dev) {
+		var link unix.Stat_t // its mode shows how the file was opened
+		if unix.Lstat(fmt.Sprintf("/proc/%d/fd/%d", pid, d.fd), &link) == nil && link.Mode&rights == rights {
+			files[d.ino] = false
+		}
+	}
+	return files
 }
 
 // mappedFiles says of each file that a process has mapped whether it can store to the file. It returns nil

@@ -19,7 +19,7 @@ type Search struct {
 	handles   map[wire.Ino][]mountstate.File
 	askers    map[wire.Ino][]mountstate.Holder
 	children  map[uint32][]uint32
-	writable  map[uint32]writableFiles // by process
+	writable  map[uint32]map[wire.Ino]bool // by process
 }
 
 // examine reads the descriptors of some processes.

@@ -35,7 +35,7 @@ func (in *Inode) Lose(x loss.Entry) loss.Number {
 	x.FailsSyncs = true
 	n := in.table.Env.Losses.Add(x)
 	in.Fail(x.Cause)
-	if t := in.table; in.Mapping != nil && !t.JustLost.Has(in) {
+	if t := in.table; in.Use.Opens().Read > 0 && !t.JustLost.Has(in) {
 		t.JustLost.Add(in)
 		t.AfterLoss()
 	}
