@@ -207,6 +207,11 @@ func (p *codedPool) committed(pg wire.PGID, h *wire.LogEntry) {
 // final scrubs, waits for EC8, and reads everything.
 func (p *codedPool) final() {
 	w := p.w
+	// A quarantine can outlast the faults, and its OSD be out by now. A read may then fail (guarantees.md).
+	isAway := func(n *node) bool { return !n.gone && !w.mon.M.OSDs[n.id].Up }
+	for i := 0; i < 600 && w.err == nil && slices.ContainsFunc(w.nodes, isAway); i++ {
+		w.runFor(second)
+	}
 	for _, x := range p.rowObjects {
 		x.acceptLosses()
 	}
