@@ -38,6 +38,14 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name st
 		return 0, fuse.ENODATA
 	}
 	k := fs.caller(h)
+	if name == userxattr.PurgeNotices {
+		all, err := fs.c.Listxattr(&k, fs.ino(h.NodeId))
+		if err != nil {
+			return 0, status(err)
+		}
+		notices, _ := splitXattrs(all, name)
+		return fit(notices, dest)
+	}
 	v, err := fs.c.Getxattr(&k, fs.ino(h.NodeId), name)
 	if err != nil {
 		return 0, status(err)
@@ -45,21 +53,16 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name st
 	return fit(v, dest)
 }
 
-// withoutTrusted leaves the names out that only root may know of: trusted.*. The kernel checks
-// that for getxattr; here nobody but us does.
-func withoutTrusted(list []byte) []byte {
-	var out []byte
-	for len(list) > 0 {
-		n := bytes.IndexByte(list, 0) + 1
-		if n == 0 {
-			n = len(list)
+// splitXattrs divides a listing into the names with a prefix and the others.
+func splitXattrs(list []byte, prefix string) (with, others []byte) {
+	for name := range bytes.SplitAfterSeq(list, []byte{0}) {
+		if bytes.HasPrefix(name, []byte(prefix)) {
+			with = append(with, name...)
+		} else {
+			others = append(others, name...)
 		}
-		if !bytes.HasPrefix(list, []byte("trusted.")) {
-			out = append(out, list[:n]...)
-		}
-		list = list[n:]
 	}
-	return out
+	return with, others
 }
 
 func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, h *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
@@ -69,8 +72,9 @@ func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, h *fuse.InHeader, dest [
 		return 0, status(err)
 	}
 	if k.UID != 0 || k.Idmapped != nil && bytes.Contains(v, []byte("trusted.")) && !perm.OnHost(k.PID).Capable(unix.CAP_SYS_ADMIN) {
-		v = withoutTrusted(v)
+		_, v = splitXattrs(v, "trusted.") // only root may know of them, which the kernel checks only for getxattr
 	}
+	_, v = splitXattrs(v, userxattr.PurgeNotices)
 	return fit(v, dest)
 }
 

@@ -35,6 +35,7 @@ func TestAJobIsPreviewedAndLeavesEvidence(t *testing.T) {
 
 	s.must(fill)
 	s.shows(asAnn+"capstan find --expiring", `the purge "night"`, "./old\n", "!python")
+	s.shows("getfattr -m - $M/scratch; echo listed", "listed", "!purge") // rsync -X could not copy it everywhere
 	s.shows("cd $M; capstan find --expiring=7d", "./scratch/ann/old\n", "!python", "!other/f")
 	s.must("sed -i s/1ms/30d/ $T/capstan-purge.night; " + purge + "--apply")
 	s.shows(asAnn+"capstan find --expiring", "unused for 30d", "!./old")

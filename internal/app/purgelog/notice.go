@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // NoticePrefix precedes the name of a purge in that of an xattr of the purged directory. Anybody who reaches a
 // directory may read the xattrs of this namespace, and only root may set them.
-const NoticePrefix = "security.capstan.purge."
+const NoticePrefix = userxattr.PurgeNotices
 
 // maxNotice leaves room for the directory's other xattrs.
 const maxNotice = 32 << 10

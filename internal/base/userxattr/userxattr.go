@@ -80,3 +80,7 @@ func (a Amount) Enforced(now time.Time) uint64 {
 // SnapVersion has two numbers for a file in a snapshot. The first rises before any change of its data, and
 // the second differs after each move to another pool.
 const SnapVersion = "ceph.snap.version"
+
+// PurgeNotices precedes the names of the xattrs in which purges announce themselves. A mount leaves those out of
+// its listings, since rsync -X could not copy them to every file system. The prefix alone reads as their list.
+const PurgeNotices = "security.capstan.purge."

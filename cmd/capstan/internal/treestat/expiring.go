@@ -74,7 +74,10 @@ func (e *Expiring) readEntry(d *directory, name string) error {
 }
 
 func (e *Expiring) read(path, shown string, ino uint64, covers purge) error {
-	names, err := sized(func(b []byte) (int, error) { return unix.Llistxattr(path, b) })
+	names, err := sized(func(b []byte) (int, error) { return unix.Lgetxattr(path, purgelog.NoticePrefix, b) })
+	if errors.Is(err, unix.ENODATA) || errors.Is(err, unix.EOPNOTSUPP) { // a mount before 0.7.0 has them in its listing
+		names, err = sized(func(b []byte) (int, error) { return unix.Llistxattr(path, b) })
+	}
 	if err != nil {
 		return nofollow.Wrap(shown, err)
 	}
