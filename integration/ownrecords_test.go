@@ -98,6 +98,7 @@ func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
 	sh(t, mnt, intact+"; test ! -e data; test ! -e .csi/planted; test -O .csi")
 
 	c.Must("volume", "create", "web", "--size", "1G")
+	refusesFor(t, c, "it is a volume", "copy", source, mnt, "--delete")
 	says(t, c, []string{"no longer the volume web"}, "quota", "rm", mnt+"/volumes/web")
 	says(t, c, []string{"capstan volume rm web"}, "snap", "rmtree", mnt+"/volumes/web", "--yes")
 

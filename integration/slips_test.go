@@ -40,6 +40,8 @@ var slips = map[string][]slip{
 		refused("--direct job --unused 1ms --apply", fromTheRoot),
 		refused("--direct /scratch/.. --unused 1ms --apply", `if you mean "/"`),
 		refused("--direct /scratch/../. --unused 1ms --apply", `if you mean "/"`),
+		warned(". --unused 1ms --record nightly", "a preview is not recorded"),
+		warned(". --unused 30d --apply --exclude-from <(echo '# paths')", "exempts nothing"),
 		refused(". --unused 1m15d --apply", "m never means months"),
 		refused(". --unused 1ms --apply --exclude /etc/passwd", "write --exclude-from"),
 		warned(". --unused 1.5m --apply", "means minutes"),

@@ -107,7 +107,7 @@ func (j *jobFlag) setFlags(job jobfile.Job) error {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Name == "apply" || f.Name == "quiet" {
 			own.BoolP(f.Name, f.Shorthand, false, "")
-		} else if f.Name == j.leftOut {
+		} else if f.Name == j.leftOut || f.Name == "conf" && f.Changed { // the command line chooses the cluster
 			own.String(f.Name, "", "")
 		} else if f.Name != "help" {
 			own.AddFlag(f)

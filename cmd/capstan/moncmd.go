@@ -91,7 +91,7 @@ var crushWords = []word{
 var poolWords = []word{
 	{use: "ls", short: "List the pools", ask: []string{"pool", "ls"}},
 	{use: "create NAME [SETTING=VALUE]…", short: "Create a pool, with settings as for set", ask: []string{"pool", "create"}, args: 1, more: 8},
-	{use: "set NAME size|min_size|pg_num N | class|ec_class C | failure_domain D | ec K+M|off | compress on|off", short: "Change a pool's redundancy, PGs, placement or compression", ask: []string{"pool", "set"}, args: 3, caution: lessRedundancy},
+	{use: "set NAME size|min_size|pg_num N | class|ec_class C | failure_domain D | ec K+M|off | compress on|off", short: "Change a pool's redundancy, PGs, placement or compression", ask: []string{"pool", "set"}, args: 3, caution: lastingChange},
 }
 
 var pgWords = []word{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,17 +23,19 @@ func askMonitors[T any](ctx context.Context, env *connect.Env, words ...string) 
 	return answer, json.Unmarshal(text, &answer)
 }
 
-// lessRedundancy takes the arguments of `pool set`.
-func lessRedundancy(ctx context.Context, env *connect.Env, args []string) (string, error) {
+// lastingChange takes the arguments of `pool set`.
+func lastingChange(ctx context.Context, env *connect.Env, args []string) (string, error) {
+	const suspectGrowth, usualPGs = 16, 1024
 	name, setting := args[0], args[1]
 	n, notNumber := strconv.Atoi(args[2])
-	if notNumber != nil || setting != "size" && setting != "min_size" {
+	if notNumber != nil || !slices.Contains([]string{"size", "min_size", "pg_num"}, setting) {
 		return "", nil
 	}
 	pools, err := askMonitors[[]struct {
 		Name    string `json:"name"`
 		Size    int    `json:"size"`
 		MinSize int    `json:"min_size"`
+		PGNum   int    `json:"pg_num"`
 	}](ctx, env, "pool", "ls")
 	for _, p := range pools {
 		switch {
@@ -41,6 +44,9 @@ func lessRedundancy(ctx context.Context, env *connect.Env, args []string) (strin
 			return fmt.Sprintf("pool %q had %d replicas, and the OSDs now delete all but %d", name, p.Size, n), nil
 		case setting == "min_size" && n < p.MinSize:
 			return fmt.Sprintf("pool %q now acknowledges writes that are on %d disks, where it needed %d", name, n, p.MinSize), nil
+		case setting == "pg_num" && n > max(suspectGrowth*p.PGNum, usualPGs):
+			return fmt.Sprintf("pool %q grows from %d to %d PGs, which cannot be undone: aim for 100 replicas of PGs on each OSD",
+				name, p.PGNum, n), nil
 		}
 	}
 	return "", err

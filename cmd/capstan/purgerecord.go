@@ -60,6 +60,10 @@ func (n *nightly) addTo(cmd *cobra.Command) *cobra.Command {
 		if !cmd.Flags().Changed("record") {
 			return start()
 		}
+		if unusable == nil && !n.changes() {
+			warnf(cmd, "a preview is not recorded as a run of the %s %q", n.noun, n.record)
+			return start()
+		}
 		if err := purgelog.CheckName(n.record); err != nil {
 			return fmt.Errorf("--record: %w", err)
 		}
@@ -73,13 +77,17 @@ func (n *nightly) addTo(cmd *cobra.Command) *cobra.Command {
 func (n *nightly) prepare(cmd *cobra.Command, args []string) (_ []string, err error) {
 	flags := cmd.Flags()
 	if n.job.given() {
-		if n.changes() {
+		isRun := n.changes()
+		if isRun {
 			err = flags.Set("record", n.job.name())
 		}
 		err = errors.Join(err, flags.Set("direct", "true"))
 		loaded, loadErr := n.job.load()
 		args = loaded
 		err = cmp.Or(err, loadErr)
+		if err == nil && isRun && !n.changes() {
+			err = fmt.Errorf("%s makes every run a preview: disable the timer instead", jobfile.Options)
+		}
 	}
 	switch {
 	case err != nil || !flags.Changed("record-every"):

@@ -73,9 +73,7 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return fmt.Errorf("%s is not text in UTF-8: save it as that", file)
 	}
-	if len(bytes.TrimSpace(text)) == 0 {
-		e.emptyFiles = append(e.emptyFiles, file)
-	}
+	before := len(e.rules)
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
 	for i, line := range strings.Split(lines, "\n") {
 		line = strings.TrimLeft(line, "\ufeff") // joined files have several
@@ -89,6 +87,9 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 		if err := e.add(paths, rule, readingsOf(line)); err != nil && (!rule.Optional || errors.Is(err, exclude.ErrTooMany)) {
 			return fmt.Errorf("%s, line %d: %w", file, i+1, err)
 		}
+	}
+	if len(e.rules) == before {
+		e.emptyFiles = append(e.emptyFiles, file)
 	}
 	return nil
 }

@@ -70,6 +70,7 @@ type Printer struct {
 	mu      sync.Mutex
 	out     *bufio.Writer
 	deleted *purgelog.Deleted // nil without Record
+	listed  func(File) File   // gives a file its full path, for that list
 }
 
 // Run connects and purges what has been unused for age, by the cluster's time. It prints the summary
@@ -92,6 +93,12 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 	}
 	if p.Apply && pr.Record != "" {
 		pr.deleted = purgelog.NewDeleted(session, pr.Record, now, pr.Spill)
+		pr.listed = func(f File) File {
+			if below, inTree := strings.CutPrefix(f.Path, strings.TrimRight(tree.Path, "/")+"/"); inTree && p.Exclude.top != "" {
+				f.Path = strings.TrimRight(p.Exclude.top, "/") + "/" + below
+			}
+			return f
+		}
 	}
 	run := func() error {
 		var refusal error
@@ -167,7 +174,7 @@ func (pr *Printer) file(f File) (err error) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if pr.deleted != nil && f.Outcome == Deleted {
-		if err := pr.deleted.Add(textLine(f)); err != nil {
+		if err := pr.deleted.Add(textLine(pr.listed(f))); err != nil {
 			return err
 		}
 	}
