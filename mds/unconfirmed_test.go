@@ -168,7 +168,8 @@ func TestASizeFromAnOlderDiskIsRecoveredAgain(t *testing.T) {
 		}
 
 		putFirstObject(w, ino, make([]byte, 300))
-		if w.beforeStart = func() { awaitOSD(w, false) }; restarts {
+		w.beforeStart = func() { awaitOSD(w, false) }
+		if restarts {
 			w.crash(7)
 		} else {
 			awaitOSD(w, false)

@@ -179,7 +179,8 @@ func (z *Sizes) probe(in *cache.Inode) {
 func (z *Sizes) store(in *cache.Inode, size uint64, certain bool) {
 	v := &in.Rec
 	if size <= v.Size && slices.ContainsFunc(v.Ranges, isProvisional) && !z.hasDeadWriters(in) { // it has found nothing new
-		if z.endRanges(in, certain); certain {
+		z.endRanges(in, certain)
+		if certain {
 			z.Updates.SubmitInode(in)
 		}
 		return
