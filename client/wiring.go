@@ -115,7 +115,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 		data.Send()
 	}
 	sessions.Cache, inodes.Unused = &dispatcher{c.recovery, c}, c.trim.Unused
-	inodes.AfterLoss = func() { go env.Exclusively(func(o *op.Op) { c.locks.LoseSharedMemory(o) }) }
+	inodes.AfterLoss = func() { go env.Exclusively(func(o *op.Op) { c.locks.StopIndexers(o) }) }
 	sessions.Status = status{c}
 	requests.Replies, requests.HeardAt, replies.Delegated = replies, caps.HeardAt, changes.Granted
 	caps.Data, caps.Cache, caps.Delegations, caps.Quotas, caps.Inline = data, c.trim, changes, quotas, inlines.Apply

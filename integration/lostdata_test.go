@@ -236,7 +236,7 @@ func TestNoSyncVouchesForTheMappingOfADaemon(t *testing.T) {
 }
 
 // SQLite trusts the index in db-shm for as long as any process has that file locked.
-func TestSharedMemoryLosesItsLocksWithTheData(t *testing.T) {
+func TestADatabaseLosesItsLocksWithItsData(t *testing.T) {
 	const program = `
 import os, sqlite3, sys
 db = sqlite3.connect("db", isolation_level=None)
@@ -280,7 +280,7 @@ for line in sys.stdin:
 				server("pragma wal_checkpoint", "(1, -1, -1)") // it gets no lock
 				bystander(insert, "ok")
 			}
-			says(t, cluster, []string{"locks", "/changed/db-shm"}, "lost", s.mnt)
+			says(t, cluster, []string{"locks", "/changed/db-shm", "/changed/db\n"}, "lost", s.mnt)
 			cluster.Must("lost", "--accept", s.mnt)
 			sh(t, s.mnt, `! sqlite3 changed/db "insert into t values (1)"`)
 			server("close", "ok")

@@ -84,8 +84,8 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 	in := h.Inode
 	in.Ref()
 	defer in.Unref()
-	l.LoseSharedMemory(o)
-	if err := l.order(o, in.Ino, lk); err != nil || h.Lost() != nil || l.meetsLostMemory(o, in, lk) {
+	l.StopIndexers(o)
+	if err := l.order(o, in.Ino, lk); err != nil || h.Lost() != nil || l.meetsStopped(in, lk) {
 		return cmp.Or(err, op.ErrLost)
 	}
 	l.noteRelease(in, lk)

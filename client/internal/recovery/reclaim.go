@@ -143,7 +143,7 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 	for _, cl := range r.postponed {
 		r.restart(cl)
 	}
-	r.Locks.LoseSharedMemory(o)
+	r.Locks.StopIndexers(o)
 }
 
 // awaitRanks waits for those that may have a part of the work.

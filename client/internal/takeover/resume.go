@@ -176,7 +176,7 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	} else {
 		r.continueSessions(o, unlocks)
 	}
-	for n, in := range r.Locks.LoseSharedMemory(o) {
+	for n, in := range r.Locks.StopIndexers(o) {
 		r.unnamed = append(r.unnamed, unnamedLoss{number: n, in: in})
 	}
 	for in := range r.Inodes.All {
