@@ -1,7 +1,6 @@
 package server
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -27,9 +26,18 @@ func (d *Daemon) StateForBackup() (index uint64, _ mon.State, _ error) {
 	if r.CommitIndex() != 0 {
 		return index, applied, nil
 	}
-	replay, err := d.replay(index, applied)
-	if err != nil {
-		return 0, applied, err
+	replay := newFSM()
+	replay.state = applied
+	replay.changed = func() {}
+	replay.fatal = func(error) {} // it stays in broken
+	for next := index + 1; next <= r.LastIndex() && replay.broken == nil; next++ {
+		var entry raft.Log
+		if err := d.parts.store.GetLog(next, &entry); err != nil {
+			return 0, applied, fmt.Errorf("read raft log entry %d: %w", next, err)
+		}
+		if entry.Type == raft.LogCommand {
+			replay.Apply(&entry)
+		}
 	}
 	if r.CommitIndex() != 0 { // a leader has appeared, so index and applied may not match
 		return r.AppliedIndex(), d.State(), nil
@@ -40,35 +48,6 @@ func (d *Daemon) StateForBackup() (index uint64, _ mon.State, _ error) {
 		s.FS = backdateFSMap(s.FS, max(applied.FS.Epoch, 1))
 	}
 	return max(index, 1), s, replay.broken
-}
-
-// replay applies the rest of the log to the state at an index. After an error it has a part of that.
-func (d *Daemon) replay(index uint64, state mon.State) (*fsm, error) {
-	replay := newFSM()
-	replay.state = state
-	replay.changed = func() {}
-	replay.fatal = func(error) {} // it stays in broken
-	for next := index + 1; next <= d.raft.Load().LastIndex() && replay.broken == nil; next++ {
-		var entry raft.Log
-		if err := d.parts.store.GetLog(next, &entry); err != nil {
-			return replay, fmt.Errorf("read raft log entry %d: %w", next, err)
-		}
-		if entry.Type == raft.LogCommand {
-			replay.Apply(&entry)
-		}
-	}
-	return replay, nil
-}
-
-// stateOfLog returns the applied state, or that of the whole log if there has been no quorum since the start.
-func (d *Daemon) stateOfLog() (mon.State, error) {
-	r := d.raft.Load()
-	index, applied := r.AppliedIndex(), d.State()
-	if r.CommitIndex() != 0 {
-		return applied, nil
-	}
-	replay, err := d.replay(index, applied)
-	return replay.state, errors.Join(err, replay.broken)
 }
 
 // backdateOSDMap returns m with an earlier epoch. A map that mentions a later epoch than its own cannot be decoded.

@@ -51,7 +51,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 		return applied{f.state, f.broken}
 	}
 	old := f.state
-	f.lineage = f.lineage.afterChange(l, old.OSD.Epoch)
+	f.lineage = f.lineage.afterChange(l)
 	f.mu.Unlock() // only raft's goroutine changes the state, and the leader's steps must not wait
 	next, err := old.Apply(c)
 	next = next.Logged(old, c, eventlog.TimeOf(l.AppendedAt)) // the leader's clock, so all monitors agree
@@ -71,7 +71,7 @@ func (f *fsm) StoreConfiguration(index uint64, c raft.Configuration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.broken == nil {
-		f.lineage = f.lineage.afterConfiguration(index, c, f.state.OSD.Epoch)
+		f.lineage = f.lineage.afterConfiguration(index, c)
 	}
 }
 

@@ -27,8 +27,7 @@ type milestone struct {
 	Index    uint64   `json:"index"`
 	Kind     uint8    `json:"kind"`
 	// ID is the microsecond in which a new leader appended the entry, or a hash of a configuration's voters.
-	ID       uint64     `json:"id"`
-	OSDEpoch wire.Epoch `json:"osd_epoch"` // before the entry
+	ID uint64 `json:"id"`
 }
 
 // is ignores the kind, since a lineage that begins late does not know the earlier voters.
@@ -45,20 +44,20 @@ type lineage struct {
 	Milestones []milestone `json:"milestones"`
 }
 
-// afterChange returns the lineage with one more change, which finds the OSDMap at this epoch.
-func (l lineage) afterChange(entry *raft.Log, epoch wire.Epoch) lineage {
+// afterChange returns the lineage with one more change.
+func (l lineage) afterChange(entry *raft.Log) lineage {
 	if l.Term == 0 { // after a snapshot without a lineage, this need not be the first of its term
 		l.From = entry.Index
 	}
 	if entry.Term != l.Term {
-		l = l.with(milestone{Index: entry.Index, Kind: newLeader, ID: uint64(entry.AppendedAt.UnixMicro()), OSDEpoch: epoch})
+		l = l.with(milestone{Index: entry.Index, Kind: newLeader, ID: uint64(entry.AppendedAt.UnixMicro())})
 	}
 	l.Term, l.End = entry.Term, entry.Index
 	return l
 }
 
 // afterConfiguration returns the lineage with one more configuration of Raft.
-func (l lineage) afterConfiguration(index uint64, c raft.Configuration, epoch wire.Epoch) lineage {
+func (l lineage) afterConfiguration(index uint64, c raft.Configuration) lineage {
 	var voters []byte
 	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter {
@@ -67,7 +66,7 @@ func (l lineage) afterConfiguration(index uint64, c raft.Configuration, epoch wi
 	}
 	hash := fnv.New64a()
 	hash.Write(voters)
-	m := milestone{Index: index, Kind: newVoters, ID: hash.Sum64(), OSDEpoch: epoch}
+	m := milestone{Index: index, Kind: newVoters, ID: hash.Sum64()}
 	if m.ID == l.Voters {
 		m.Kind = newMembers
 	}

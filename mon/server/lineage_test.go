@@ -23,9 +23,9 @@ func lineageOfLog(log string) (l lineage) {
 			for _, name := range word[1:] {
 				c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(name)})
 			}
-			l = l.afterConfiguration(index, c, 0)
+			l = l.afterConfiguration(index, c)
 		default:
-			l = l.afterChange(&raft.Log{Index: index, Term: uint64(word[0]), AppendedAt: time.Unix(int64(word[1]), int64(i)*1000)}, 0)
+			l = l.afterChange(&raft.Log{Index: index, Term: uint64(word[0]), AppendedAt: time.Unix(int64(word[1]), int64(i)*1000)})
 		}
 	}
 	return l

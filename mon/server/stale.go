@@ -132,13 +132,11 @@ func (d *Daemon) giveUpSoleStore(w witnessed) {
 // giveUpStore marks the store as stale, and ends the monitor. If it has served a second cluster, that
 // began after the epoch shared.
 func (d *Daemon) giveUpStore(mark raftstore.StaleMark, shared wire.Epoch) {
-	save := func() (err error) {
+	save := func() error {
 		if mark.Served {
-			var state mon.State
-			state, err = d.stateOfLog()
-			mark.OSDs = bootedAfter(state.OSD, shared)
+			mark.OSDs = bootedAfter(d.fsm.now().OSD, shared)
 		}
-		return errors.Join(err, mark.Save(d.cfg.Dir))
+		return mark.Save(d.cfg.Dir)
 	}
 	// Daemons that are sent away would take their maps to the real cluster, and stop it by refusing
 	// its map. So their server gets the time to find the mark, and to end them.

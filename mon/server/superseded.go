@@ -147,12 +147,8 @@ func (d *Daemon) checkSuperseded(addr string, s *wire.MonStanding) {
 		if d.isCopy(s.Members, theirs) || d.stale.Swap(true) {
 			return
 		}
-		mark := raftstore.StaleMark{Witness: addr, Superseded: true}
-		var shared wire.Epoch
-		if own := d.lineage().apartFrom(theirs); len(own) > 0 {
-			mark.Served, shared = true, own[0].OSDEpoch
-		}
-		d.giveUpStore(mark, shared)
+		// Its OSDs stay usable. They may have the only current copies, and refuse a map of another history themselves.
+		d.giveUpStore(raftstore.StaleMark{Witness: addr, Superseded: true}, 0)
 	})
 }
 

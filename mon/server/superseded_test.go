@@ -77,7 +77,7 @@ func (f *fleet) serveSecondCluster(elections uint64) {
 
 func (f *fleet) wantSuperseded(name string) {
 	f.t.Helper()
-	if mark := f.wantStale(name); !mark.Superseded || !mark.Served || !slices.Equal(mark.OSDs, []int32{0}) {
+	if mark := f.wantStale(name); !mark.Superseded || len(mark.OSDs) > 0 {
 		f.t.Errorf("the mark of mon.%s is %+v", name, mark)
 	}
 }

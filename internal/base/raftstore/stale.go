@@ -38,15 +38,15 @@ type StaleMark struct {
 
 // Damage describes the marked store in dir.
 func (m StaleMark) Damage(dir string) error {
-	when, role, more := "when this monitor was the only voter", "led", ""
+	when, more := "when this monitor was the only voter", ""
 	if m.Replaced {
 		when = "before this monitor was last refilled"
 	}
 	if m.Superseded {
-		when, role = "before the cluster changed its monitors", "been part of"
+		when = "before the cluster changed its monitors"
 	}
 	if m.Served {
-		more = ". It has " + role + " a second cluster, and the writes made in that are dropped"
+		more = ". It has led a second cluster, and the writes made in that are dropped"
 	}
 	if m.Voteless {
 		more += ". The other monitor has no vote: run `capstan mon backup` and `capstan mon restore` on its server, and leave this one as it is"
