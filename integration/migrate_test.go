@@ -127,7 +127,10 @@ func TestSnapshotsQuotasAndMirrorsOutlastAMigration(t *testing.T) {
 	mnt := c.Mount("-o", "allow_other")
 	addPool(t, c, mnt, "cold")
 	sh(t, mnt, `install -d -o 1001 home; setfattr -n ceph.quota.max_bytes -v 100M home`)
-	userRuns(t, 1001, mnt+"/home", "", `for f in still punched gone; do head -c 9M /dev/urandom >$f; done; sync .`)
+	// The end of a writer's range raises the change counter. An unmount ends the ranges before the snapshot.
+	writer := c.Mount("-o", "allow_other")
+	userRuns(t, 1001, writer+"/home", "", `for f in still punched gone; do head -c 9M /dev/urandom >$f; done; sync .`)
+	c.Unmount(writer)
 	c.Must("mirror", mnt+"/home", mnt+"/standby")
 	userRuns(t, 1001, mnt+"/home", "", `mkdir .snap/mine`)
 	const describeSnapshot = `cksum home/.snap/mine/*`

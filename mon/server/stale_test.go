@@ -36,6 +36,12 @@ func newSite(t *testing.T) *site {
 	s := newSiteOf(t, "a", "b", "c")
 	s.waitVoter("b")
 	s.waitVoter("c")
+	for name, d := range s.up { // without the leader, a monitor gives no vote to one whose promotion it has missed
+		testkit.Await(t, "mon."+name+" knows all voters", func() bool {
+			_, voters := describe(d)
+			return voters == "abc"
+		})
+	}
 	return s
 }
 
