@@ -68,7 +68,7 @@ type Table struct {
 	QuotaGen atomic.Uint32 // what was learned of quotas under an older one must be asked again
 	Active   *Set          // ticks look at these: they have something to flush, or wanted caps to lower
 	Timed    *Set          // directories of which the kernel may trust names
-	JustLost *Set          // have lost changes while open for reading, and may be in an index
+	JustLost *Set          // files that have lost changes while open for reading, until filelock has looked at them
 
 	byIno    [shards]shard[wire.Ino]
 	parts    shard[wire.Ino] // directories by the numbers of their parts

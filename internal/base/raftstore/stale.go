@@ -31,7 +31,7 @@ type StaleMark struct {
 	Voteless bool   `json:"voteless,omitempty"` // the witness has no vote, so nobody may be able to refill the store
 	// Superseded says that the monitor has gone on with voters that the cluster had replaced.
 	Superseded bool `json:"superseded,omitempty"`
-	// Served says that the monitor has served a second cluster since the image was taken. OSDs have booted in that.
+	// Served says that the monitor has led a cluster of its own since the image was taken. OSDs have booted in that.
 	Served bool    `json:"served"`
 	OSDs   []int32 `json:"osds,omitempty"`
 }
