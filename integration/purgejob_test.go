@@ -53,6 +53,7 @@ func TestHealthReportsAMistakeInTheFileOfAJob(t *testing.T) {
 		"CAPSTAN_OPTS=--empty-dir":              "unknown flag: --empty-dir",
 		"CAPSTAN_OPTS=--empty-dirs # since May": `the word "#"`,
 		"CAPSTAN_OPT=--exclude f":               "CAPSTAN_OPT is no setting",
+		"CAPSTAN_OPTS=--exclude /s/removed":     "matches nothing",
 		"EVERY=weekly":                          `"weekly" is no duration`,
 		"EVERY=7":                               "at least 1m",
 	} {

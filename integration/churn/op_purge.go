@@ -24,7 +24,7 @@ func purge(t *turn) error {
 	var exemptions strings.Builder
 	var candidates []string
 	for _, name := range want.Paths(func(e filetree.Entry) bool { return !e.IsDir() }) {
-		if t.oneIn(2) {
+		if t.oneIn(2) && !want[name].IsSymlink() { // a link could be exempt only with its target
 			fmt.Fprintf(&exemptions, " --exclude '/%s'", name)
 		} else {
 			candidates = append(candidates, name)

@@ -36,7 +36,7 @@ func (t treePaths) otherBases(pattern string) (tops []string) {
 		names := components(path)
 		for i, name := range names {
 			top := strings.Join(names[i:], "/")
-			if (name == first || strings.Contains(first, "{")) && top != t.given && !slices.Contains(tops, top) {
+			if (name == first || strings.ContainsAny(first, "*?[{")) && top != t.given && !slices.Contains(tops, top) {
 				tops = append(tops, top)
 			}
 		}

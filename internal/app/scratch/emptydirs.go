@@ -100,8 +100,9 @@ func (p *Purge) finishDir(ctx context.Context, d *directory) {
 // mayBelongToUser tells a user's top directory from a program's, such as .svn or a bare git repository.
 func (p *Purge) mayBelongToUser(d *directory) bool {
 	isRepository := false
-	err := p.session.Do("purge", func(c *vfs.Call) (err error) {
-		isRepository, err = hasPath(c, d.Ino, []string{"HEAD"})
+	err := p.session.Do("purge", func(c *vfs.Call) error {
+		head, err := entryAt(c, d.Ino, []string{"HEAD"})
+		isRepository = head.Exists
 		return err
 	})
 	if err != nil {

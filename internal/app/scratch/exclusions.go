@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -26,8 +27,10 @@ type Exemptions struct {
 	budget exclude.Budget
 	whole  string // a pattern that covers the whole tree
 
-	emptyFiles []string // as a failed export leaves them
-	arguments  []string // the patterns that come from no file
+	// These are for checkExemptions.
+	paths      treePaths
+	readings   [][]string // of each exclusion
+	emptyFiles []string   // as a failed export leaves them
 
 	// These are for the notice of a purge.
 	top      string
@@ -51,7 +54,7 @@ func DirectExclusions(tree string, patterns, files []string) (Exemptions, error)
 
 func readExclusions(paths treePaths, patterns, files []string) (e Exemptions, _ error) {
 	e.top = paths.absolute
-	e.arguments = patterns
+	e.paths = paths
 	for _, pattern := range patterns {
 		if err := e.add(paths, &exclude.Rule{Text: pattern}, []string{pattern}); err != nil {
 			return e, err
@@ -88,7 +91,8 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 			return fmt.Errorf("%s, line %d: %w", file, i+1, err)
 		}
 	}
-	if len(e.rules) == before {
+	isPattern := func(r *exclude.Rule) bool { return !r.Optional }
+	if !slices.ContainsFunc(e.rules[before:], isPattern) && file != os.DevNull {
 		e.emptyFiles = append(e.emptyFiles, file)
 	}
 	return nil
@@ -108,6 +112,7 @@ func readingsOf(line string) []string {
 
 func (e *Exemptions) add(paths treePaths, rule *exclude.Rule, patterns []string) error {
 	e.rules = append(e.rules, rule)
+	e.readings = append(e.readings, patterns)
 	for _, pattern := range patterns {
 		if err := e.budget.Take(pattern); err != nil {
 			return err

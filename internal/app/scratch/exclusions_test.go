@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
@@ -26,6 +27,8 @@ func TestExemptionHoldsWhereverThePurgeBegins(t *testing.T) {
 		{"s/ann", "@/link/ann", all},
 		{"ann/envs", "@/s/ann", envs},
 		{"{ann,bob}/envs", "@/s/ann", envs},
+		{"*/envs", "@/s/ann", envs},
+		{"[r-t]/ann/envs", "@/s/ann", envs},
 		{"ann/*", "@/s/ann", nothing},
 		{"../x/envs", "../x", envs},
 		{"@/s/{ann,bob}/envs", "@/s/ann", envs},
@@ -68,10 +71,46 @@ func TestExemptionWithoutAMatchIsReported(t *testing.T) {
 	s.purge.Exclude, err = Exclusions(s.clusterPath("tree"), []string{s.clusterPath("*/kept"), "typo"}, []string{os.DevNull})
 	var out bytes.Buffer
 	treetest.Must(t, err, s.print(&Printer{Out: &out, JSON: true}, anyAge))
-	if !strings.Contains(out.String(), `"warnings":["the list /dev/null is empty, and exempts nothing","the pattern \"typo\" matched nothing"]`) {
+	if !strings.Contains(out.String(), `"warnings":["the pattern \"typo\" matched nothing"]`) {
 		t.Errorf("the output is %s", &out)
 	}
 	clustertest.Expect(t, s.dir, files{"tree/kept": "1"})
+}
+
+func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
+	s := newScene(t, files{"tree/ann/envs/f": "1", "other/f": "2"})
+	treetest.Must(t, os.Symlink("ann/envs", s.dir+"/tree/link"))
+	clustertest.Remount(t) // with no cut-off, the runs that are accepted delete nothing
+	tree, err := OnMount(s.dir + "/tree")
+	treetest.Must(t, err)
+	list := t.TempDir() + "/list"
+	for lines, refusal := range map[string]string{
+		"*.keep\n/.s3\nno/such":         "",
+		"/ann/envs/f # a comment":       "",
+		"MOUNT/tree/ann/envs":           "",
+		"MOUNT/other/f\nROOT/other/f":   "",
+		"ROOT/tree/*/none":              "",
+		"/link\n/ann":                   "",
+		"":                              "is empty",
+		"# header\n; another":           "is empty",
+		"/lustre/tree/ann/envs":         `there is no "/lustre/tree/ann/envs"`,
+		"\"/lustre/*/envs\"\n/ann/evns": "1 more exclusions",
+		"MOUNT/tree/bob/envs":           "matches nothing",
+		"/ann/envs/f/":                  "matches nothing",
+		"/link/f":                       "without following links",
+		"/link":                         `exclude "/ann/envs" too`,
+		"ROOT/tree/link/*":              "symbolic link",
+	} {
+		lines = strings.NewReplacer("MOUNT/", s.dir+"/", "ROOT/", s.clusterPath("")).Replace(lines)
+		treetest.Must(t, os.WriteFile(list, []byte(lines), 0o600))
+		s.purge = Purge{Apply: true, Jobs: 1, Since: time.Unix(1, 0)}
+		s.purge.Exclude, err = Exclusions(tree.Path, nil, []string{list})
+		treetest.Must(t, err)
+		err := s.runOn(t.Context(), tree)
+		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%q: %v, want %q", lines, err, refusal)
+		}
+	}
 }
 
 func TestReadOnlyVolumeStaysUnlessItIsIncluded(t *testing.T) {

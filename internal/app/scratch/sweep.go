@@ -77,7 +77,6 @@ type sweep struct {
 	topIno   wire.Ino            // 0 until the run is known to be possible
 	volumes  map[wire.Ino]string // the read-only ones, by their directories
 	records  records
-	suspects []*suspect
 	waiting  errgroup.Group
 
 	dirs, files, excluded, failures atomic.Uint64
@@ -95,19 +94,13 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 	s.queue = make(chan *candidate, p.jobs)
 	s.inFlight = make(chan struct{}, p.jobs)
 	s.top = tree.Path
-	for _, file := range s.exclude.emptyFiles {
-		s.warn(fmt.Sprintf("the list %s is empty, and exempts nothing", file))
-	}
 	s.waiting.SetLimit(maxWaiting)
 	return session.Do("walk", func(c *vfs.Call) error {
 		ino, err := tree.find(c)
 		if err != nil {
 			return fmt.Errorf("%s: %w", tree.Path, err)
 		}
-		if err := s.refuseListsAsPatterns(c, ino); err != nil {
-			return err
-		}
-		if err := s.findSuspects(c, tree, ino); err != nil {
+		if err := s.checkExemptions(ino); err != nil {
 			return err
 		}
 		s.topIno = ino

@@ -1,7 +1,8 @@
 // Package exclude matches the entries of a tree against the patterns of rsync's --exclude.
 //
 // A pattern that is missed lets a command delete files. So a pattern also excludes what it did in
-// version 0.4.0 (former.go), and a List reports where that differs from rsync (glob.go).
+// version 0.4.0 (former.go), and a List reports where that differs from rsync (glob.go). A path that
+// leads nowhere stops the command (paths.go).
 package exclude
 
 import (
@@ -57,6 +58,7 @@ func (r *Rule) Add(pattern string) error {
 		return fmt.Errorf("the pattern %.200q: %w", r.Text, err)
 	}
 	r.globs = append(r.globs, g)
+	r.globs = append(r.globs, withPlainBrackets(Bare(pattern))...)
 	if former, valid := parseFormer(pattern); valid {
 		r.former = append(r.former, former)
 	}
@@ -83,17 +85,21 @@ func (r *Rule) AddPath(pattern, top string) (coversTree bool, _ error) {
 	if err != nil {
 		return false, fmt.Errorf("the pattern %.200q: %w", r.Text, err)
 	}
+	globs := append(withPlainBrackets(pattern), g)
 	former, valid := parseFormer(pattern)
 	above := ""
 	for name := range strings.FieldsFuncSeq(top, func(c rune) bool { return c == '/' }) {
-		matches := g.matches(above+name, true) || valid && former.matches(name, above+name, true)
+		matches := slices.ContainsFunc(globs, func(g glob) bool { return g.matches(above+name, true) }) ||
+			valid && former.matches(name, above+name, true)
 		if matches && name != ".." {
 			return true, nil
 		}
 		above += name + "/"
 	}
-	g.prefix = above
-	r.globs = append(r.globs, g)
+	for _, g := range globs {
+		g.prefix = above
+		r.globs = append(r.globs, g)
+	}
 	if valid {
 		former.prefix = above
 		r.former = append(r.former, former)

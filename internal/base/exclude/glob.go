@@ -49,6 +49,19 @@ func compile(pattern string) (g glob, _ error) {
 	return g, err
 }
 
+// withPlainBrackets returns the reading of a pattern in which run[1] is a name, if it has one. A path that is pasted
+// from a listing has no escapes.
+func withPlainBrackets(pattern string) []glob {
+	if !strings.Contains(pattern, "[") || strings.Contains(pattern, `\`) {
+		return nil
+	}
+	g, err := compile(strings.ReplaceAll(pattern, "[", `\[`))
+	if err != nil { // the escapes have made it longer than any path
+		return nil
+	}
+	return []glob{g}
+}
+
 func (g glob) matches(path string, isDir bool) bool {
 	if g.onlyDirs && !isDir {
 		return false

@@ -138,6 +138,9 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 	if err := c.checkBases(); err != nil {
 		return nil, err
 	}
+	if err := c.checkPaths(); err != nil {
+		return nil, err
+	}
 	r.roots, err = openRoots(c)
 	return r, err
 }

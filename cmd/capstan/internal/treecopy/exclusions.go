@@ -1,16 +1,82 @@
 package treecopy
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
 )
+
+// checkPaths refuses to delete if an exclusion is a path that leads nowhere in both trees.
+func (c *Copy) checkPaths() error {
+	if !c.Delete {
+		return nil
+	}
+	var exclusions [][]string
+	for _, pattern := range c.Exclude {
+		exclusions = append(exclusions, []string{pattern})
+	}
+	return exclude.Paths{Find: c.findExcluded, Bases: "the top of the source or the destination"}.Check(exclusions)
+}
+
+// findExcluded calls an entry a link only if the copy would delete what it leads to.
+func (c *Copy) findExcluded(name string) (exclude.Entry, error) {
+	inDst, dstErr := lstatBelow(c.Destination, name)
+	inSrc, srcErr := lstatBelow(c.Source, name)
+	if err := errors.Join(inDestination(dstErr), inSource(srcErr)); err != nil {
+		return exclude.Entry{}, err
+	}
+	isDir := func(info fs.FileInfo) bool { return info != nil && info.IsDir() }
+	e := exclude.Entry{Exists: inDst != nil || inSrc != nil, IsDir: isDir(inDst) || isDir(inSrc)}
+	if inDst == nil || inDst.Mode()&fs.ModeSymlink == 0 {
+		return e, nil
+	}
+	top, topErr := filepath.EvalSymlinks(c.Destination)
+	top, absErr := filepath.Abs(top)
+	if err := errors.Join(topErr, absErr); err != nil {
+		return e, inDestination(err)
+	}
+	e.IsDir = true // so /NAME/ holds too, unless it leads into danger
+	target, dangling := filepath.EvalSymlinks(top + name)
+	if below, inside := strings.CutPrefix(target, top+"/"); dangling == nil && inside {
+		copied, err := lstatBelow(c.Source, "/"+below)
+		if copied == nil {
+			e.Link = "/" + below
+		}
+		return e, inSource(err)
+	}
+	return e, nil
+}
+
+// lstatBelow returns nil if there is no such entry, or only behind a symbolic link. It ends at a directory that the
+// caller may not search, which is a common reason to exclude something.
+func lstatBelow(dir, name string) (info fs.FileInfo, _ error) {
+	for step := range strings.SplitSeq(name[1:], "/") {
+		if info != nil && !info.IsDir() {
+			return nil, nil
+		}
+		dir += "/" + step
+		next, err := os.Lstat(dir)
+		switch {
+		case errors.Is(err, fs.ErrPermission):
+			return info, nil
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+			return nil, nil
+		case err != nil:
+			return nil, err
+		}
+		info = next
+	}
+	return info, nil
+}
 
 // checkBases refuses an exclusion that begins with a path of the destination. As in rsync, a pattern counts from
 // inside that directory, so the entries that were meant to stay would be deleted or overwritten.

@@ -103,6 +103,25 @@ func TestExcludedEntriesAreNeitherCopiedNorDeleted(t *testing.T) {
 	}
 }
 
+func TestAnExclusionThatLeadsNowhereStopsADeletion(t *testing.T) {
+	src, dst := trees(t)
+	touch(t, src, "new/f")
+	touch(t, dst, "groups/lab/f", "run[1]/f")
+	must(t, errors.Join(os.Symlink("groups/lab", dst+"/lab"), os.Symlink("/var", dst+"/logs")))
+	for pattern, refusal := range map[string]string{
+		"/lustre/dst/groups": "matches nothing",
+		"/gruops/*":          `there is no "/gruops"`,
+		"/lab/f":             "without following links",
+		"/lab":               `exclude "/groups/lab" too`,
+	} {
+		errtest.Contains(t, (&Copy{Source: src, Destination: dst, Jobs: 1, Delete: true, Exclude: []string{pattern}}).Run(t.Context()), refusal)
+	}
+	mustRun(t, &Copy{Source: src, Destination: dst, Delete: true,
+		Exclude: []string{"/lab", "/groups", "/logs", "/new/f", "/lost+found", "/run[1]"}})
+	must(t, errors.Join(os.Remove(dst+"/lab"), os.Remove(dst+"/logs")))
+	expectFiles(t, dst, "groups/lab/f", "run[1]/f")
+}
+
 func TestDryRunListsWhatTheCopyThenDoes(t *testing.T) {
 	src, dst := trees(t)
 	var lines []string
