@@ -163,6 +163,7 @@ var slips = map[string][]slip{
 	"s3 key rm":     {refused("typo", "does not exist")},
 	"audit off":     {refused("--direct .", fromTheRoot)},
 	"lost":          {refused("--accept typo", "no such file")},
+	"mount":         {refused("-o subdir= $T/typo", "has no value"), refused("-o conf= $T/typo", "has no value")},
 	"umount":        {refused("$T", "mount")},
 	"bench":         {refused("--direct .", fromTheRoot)},
 	"fsck":          {refused("job", "must begin with /"), refused("--repair --undo $T/log", "leave out")},
@@ -172,9 +173,13 @@ var slips = map[string][]slip{
 		refused("k --out $CAPSTAN_CONF", "choose another --out"),
 		warned("k --path $M/home --out $T/k && capstan auth revoke k", "not from a mountpoint"),
 	},
-	"auth revoke":        {refused("typo", "there is no key")},
-	"blocklist add":      {refused("client.9", "is no instance")},
-	"config set":         {refused("osd_out_afte 10m", "did you mean"), refused("osd_out_after 3M", "should be a time")},
+	"auth revoke":   {refused("typo", "there is no key")},
+	"blocklist add": {refused("client.9", "is no instance")},
+	"config set": {
+		refused("osd_out_afte 10m", "did you mean"),
+		refused("osd_out_after 3M", "should be a time"),
+		refused("object_size 4000000", "such as 4MiB"),
+	},
 	"config unset":       {refused("osd_out_afte", "did you mean")},
 	"encryption destroy": {refused("$C/osd.0", "add --yes")},
 	"fs rm-data-pool":    {refused("typo", "not among the pools")},
@@ -202,6 +207,8 @@ var slips = map[string][]slip{
 		warned("other size 2 && capstan pool set other size 3", "delete all but 2"),
 		warned("other min_size 1 && capstan pool set other min_size 2", "where it needed 2"),
 		refused("data class sdd", `class "sdd"`),
+		refused("data ec_class sdd", `class "sdd"`),
+		refused("data pg_num 25600", "can never be lowered"),
 	},
 	"server hold":     {refused("typo --for 1h", "no server"), refused("typo", "--for")},
 	"server retire":   {refused("typo", "no server")},
@@ -217,7 +224,7 @@ var withoutSlips = strings.Split("audit ls,audit on,audit show,auth ca,auth enab
 	"auth token,balance history,balance off,balance on,balance plan,balance status,blocklist ls,caps,config,config ls,config show,csi,"+
 	"daemon,damage ls,damage repair,dashboard,demo,dev down,dev kill,dev score,dev status,dev up,df,du,encryption convert,"+
 	"encryption new-secret,encryption rotate,encryption status,encryption unlock,fs add-data-pool,fs dump,fs repaired,fs status,"+
-	"fs subtrees,health,init,join,lockcert,locks,mds,metrics,mon,mon add,mon finalize,mon ls,mount,mount-helper,osd,osd add,osd df,"+
+	"fs subtrees,health,init,join,lockcert,locks,mds,metrics,mon,mon add,mon finalize,mon ls,mount-helper,osd,osd add,osd df,"+
 	"osd dump,osd fsck,osd in,osd perf,osd tree,pg copies,pg deep-scrub,pg ls,pg query,pg scrub,pool create,pool estimate,pool ls,"+
 	"quota export,quota report,rate ls,report-exit,s3 bucket ls,s3 key create,s3 key ls,s3 serve,server,server ls,server ok-to-stop,"+
 	"server release,server set-address,server start-mds,sessions,snap clone,snap create,snap diff,snap du,snap ls,snap schedules,"+

@@ -129,6 +129,11 @@ func (l *Leader) setCoding(name, setting, value string) (Change, error) {
 	if err := parseCoding(&c.Coding, setting, value); err != nil {
 		return nil, err
 	}
+	if setting == "ec_class" {
+		if err := checkShardClass(m, name, c.Coding.Class); err != nil {
+			return nil, err
+		}
+	}
 	keepsProfile := setting == "compress" && pool.Coding.On()
 	pool.Coding = c.Coding
 	if err := fitCopies(&pool); err != nil {

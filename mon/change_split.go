@@ -157,10 +157,13 @@ func poolAtRest(m *clustermap.OSDMap, pool clustermap.Pool) (made uint32, err er
 func (l *Leader) setPGNum(name string, target uint32) (Change, error) {
 	c := &PoolSplit{Name: name, PGNum: target}
 	pool, ok := poolNamed(l.state.OSD, name)
-	switch {
-	case !ok || target <= pool.PGNum:
+	if !ok || target <= pool.PGNum {
 		return c, nil
-	case pool.Grows():
+	}
+	if err := checkPGNum(l.state.OSD, name, target, pool.Size); err != nil {
+		return nil, err
+	}
+	if pool.Grows() {
 		c.PGNum, c.Target = pool.PGNum, target
 		return c, nil
 	}

@@ -330,6 +330,9 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 			c.Placement.Domain = l.state.OSD.WidestDomain(c.Class, c.Size)
 		}
 	}
+	if err := cmp.Or(checkPGNum(l.state.OSD, c.Name, c.PGNum, c.Size), checkShardClass(l.state.OSD, c.Name, coding.Class)); err != nil {
+		return nil, err
+	}
 	if _, err := l.placeable(c, c.Name); err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/settings"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/mon"
@@ -39,6 +40,9 @@ func configEditCmd(use, short string, words int) *cobra.Command {
 				if value, err = conf.ParseShared(name, args[1]); err != nil {
 					return err
 				}
+				if err := checkObjectSize(name, value); err != nil {
+					return err
+				}
 				request = []string{"set", name, value}
 			}
 			if _, err := configCommand(cmd, &w, request...); err != nil {
@@ -58,6 +62,19 @@ func configEditCmd(use, short string, words int) *cobra.Command {
 		})}
 	w.add(cmd)
 	return cmd
+}
+
+// checkObjectSize refuses a size such as 4000000, which no layout could have. Files and clusters that have such a value
+// keep working, so the table of settings accepts it.
+func checkObjectSize(name, value string) error {
+	if name != "object_size" {
+		return nil
+	}
+	size, err := units.Bytes(value)
+	if err == nil && size%wire.MinStripeUnit != 0 {
+		return fmt.Errorf("object_size is %d bytes, and must be a multiple of 64KiB: write a size such as 4MiB", size)
+	}
+	return err
 }
 
 // configCommand sends a command that begins with "config" to the monitors.

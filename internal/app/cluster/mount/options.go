@@ -42,6 +42,8 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 		}
 		switch {
 		case startup:
+		case s == "conf=" || s == "subdir=": // an unset variable would mount another cluster, or the root
+			return o, fmt.Errorf("mount option %q has no value: give one, or leave the option out", s)
 		case key == "conf" && has:
 			o.Conf = val
 		case key == "log" && has:
