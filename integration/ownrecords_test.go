@@ -93,12 +93,13 @@ func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
 	c.Must("snap", "restore", mnt+"/.snap/before")
 	sh(t, mnt, intact+" data/old")
 
-	sh(t, source, "mkdir .csi; touch .csi/planted; chown -R 4100 .csi")
+	sh(t, source, "mkdir .csi data; touch .csi/planted; chown -R 4100 .csi")
+	refusesFor(t, c, "would delete a volume", "copy", t.TempDir(), mnt, "--delete")
 	says(t, c, []string{`".csi" was not copied`}, "copy", source, mnt, "--delete", "--verify")
-	sh(t, mnt, intact+"; test ! -e data; test ! -e .csi/planted; test -O .csi")
+	sh(t, mnt, intact+"; test ! -e data/old; test ! -e .csi/planted; test -O .csi")
 
 	c.Must("volume", "create", "web", "--size", "1G")
-	refusesFor(t, c, "it is a volume", "copy", source, mnt, "--delete")
+	refusesFor(t, c, "capstan volume rm web", "copy", source, mnt, "--delete")
 	says(t, c, []string{"no longer the volume web"}, "quota", "rm", mnt+"/volumes/web")
 	says(t, c, []string{"capstan volume rm web"}, "snap", "rmtree", mnt+"/volumes/web", "--yes")
 
@@ -107,6 +108,24 @@ func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
 	c.Must("copy", source, mnt)
 	c.Must("snap", "restore", mnt+"/.snap/before/.s3")
 	sh(t, mnt, "ls .purges/copied .s3/keys/revoked")
+}
+
+func TestOnlyVolumeRmRemovesAVolume(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t, harness.Secure()))
+	s.must(`cd $M; mkdir -p old/set; touch old/set/f; capstan volume create again --size 1G; mkdir .snap/monday
+		capstan volume rm again; capstan volume create again --size 1G; touch volumes/again/f
+		mv old proj; capstan volume adopt train /proj/set; capstan volume create web --size 1G
+		capstan volume key web --out $T/web.conf; touch volumes/web/f proj/junk; capstan sync .`)
+	const intact = "; cd $M; ls volumes/web/f proj/set/f"
+	s.shows("! capstan snap rmtree $M/proj --yes"+intact, "capstan volume rm train")
+	s.shows("! capstan snap rmtree $M/volumes/web --yes"+intact, "capstan volume rm web")
+	s.shows("capstan snap restore $M/.snap/monday --dry-run", "junk", "!volumes/web")
+	s.shows("capstan snap restore $M/.snap/monday"+intact+" old/set/f; test ! -e proj/junk -a ! -e volumes/again/f",
+		"volume train", "volume web")
+
+	// Nothing guards against rm, so the next volume of the name must not inherit the key.
+	s.must(`rm -r $M/volumes/web; capstan sync $M; capstan volume create web --size 1G; capstan volume key web --out $T/new.conf
+		if cmp -s $T/web.conf $T/new.conf; then exit 1; fi`)
 }
 
 func TestNoRemovalEntersABindMount(t *testing.T) {

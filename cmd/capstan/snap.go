@@ -165,6 +165,9 @@ func describeRestore(b *strings.Builder, r snapsync.Restored) {
 	if r.KeptQuota {
 		b.WriteString("the directory keeps its present quota, which is not the one in the snapshot\n")
 	}
+	for _, name := range r.KeptVolumes {
+		printable.Writef(b, "the volume %s stays, although the snapshot lacks it: `capstan volume rm` removes it\n", name)
+	}
 	if r.Promoted {
 		b.WriteString("it is now a live tree, to which its mirror refuses to write\n")
 	}

@@ -110,6 +110,15 @@ func (m *Manager) revokeOwn(ctx context.Context, v Info) error {
 	})
 }
 
+// revokeFormer precedes the creation of a volume. If an earlier one of the name was deleted through a mount, its
+// keys are still valid, and would reach the new one.
+func (m *Manager) revokeFormer(ctx context.Context, name string) error {
+	return m.revoke(ctx, auth.KeyFilter{NamePrefix: keyName(name, "")}, func(key auth.Entry) bool {
+		volume, _, _ := strings.Cut(key.Name, "@")
+		return volume == keyName(name, "")
+	})
+}
+
 // FenceOthers revokes a volume's keys of all hosts but one.
 func (m *Manager) FenceOthers(ctx context.Context, name, host string) error {
 	return m.revoke(ctx, auth.KeyFilter{NamePrefix: keyName(name, "") + "@"}, func(key auth.Entry) bool {

@@ -68,6 +68,16 @@ func decodeRecord(target string) (record, error) {
 	return r, nil
 }
 
+// AdoptedPath takes the target of a link in /volumes. It returns the path of the live directory that the link
+// stands for, or "" if it is no readable record of one.
+func AdoptedPath(target string) string {
+	r, err := decodeRecord(target)
+	if _, ofSnapshot := r.snapshot(); err != nil || ofSnapshot {
+		return ""
+	}
+	return r.path
+}
+
 func isLink(mode uint32) bool { return mode&syscall.S_IFMT == syscall.S_IFLNK }
 
 // readLink returns ErrNotFound unless an entry of /volumes is a symbolic link.

@@ -210,6 +210,9 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 			if err := t.forgetClaim(spec.Name); err != nil {
 				return Info{}, err
 			}
+			if err := m.revokeFormer(ctx, spec.Name); err != nil {
+				return Info{}, fmt.Errorf("revoke the keys of an earlier volume of that name: %w", err)
+			}
 		}
 		if spec.ReadOnly && spec.Source.Snapshot != "" && (adopted || unused) {
 			claim, err := m.claimSnapshot(t, spec)

@@ -63,7 +63,7 @@ func surveyChanges(ctx context.Context, from, to *node, kept treecopy.Records, e
 			batch = slices.DeleteFunc(slices.Clone(batch), kept.Keeps)
 			s.changes += len(batch)
 			for _, c := range batch {
-				if c.Kind == snapdiff.Renamed && bytes < maxRenameBytes {
+				if c.Kind == snapdiff.Renamed && bytes < maxRenameBytes && !kept.Volumes.Touches(c.From) {
 					s.renames = append(s.renames, treecopy.Rename{From: c.From, To: c.Path})
 					bytes += renameBytes + len(c.From) + len(c.Path)
 				}

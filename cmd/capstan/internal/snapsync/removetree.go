@@ -1,6 +1,7 @@
 package snapsync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -50,7 +52,7 @@ func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q is not a live directory below the root of a Capstan mount", path)
 	}
-	if err := checkNoRecords(top); err != nil {
+	if err := cmp.Or(checkNoRecords(top), checkNoVolumes(top)); err != nil {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q: %w", path, err)
 	}
@@ -84,6 +86,27 @@ func checkNoRecords(dir *node) error {
 		below = above.ID()
 	}
 	return nil
+}
+
+// checkNoVolumes lets a directory in /volumes go that has lost its quota, since `volume rm` does not know that one.
+func checkNoVolumes(dir *node) error {
+	volumes, err := treecopy.FindVolumes(dir, nil)
+	if err != nil || len(volumes) == 0 {
+		return err
+	}
+	_, hasQuota, err := dir.GetXattr(wire.QuotaBytesXattr)
+	if err != nil {
+		return err
+	}
+	parent, err := dir.Open("..", unix.O_PATH)
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	if !hasQuota && errors.Is(checkNoRecords(parent), ownrecords.ErrReserved) {
+		return nil
+	}
+	return volumes.Refusal()
 }
 
 // physicalPath returns the full path that the kernel would mean. filepath.Abs takes `..` for the parent of a

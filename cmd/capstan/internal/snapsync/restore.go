@@ -10,7 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/extras"
@@ -37,6 +39,8 @@ type Restored struct {
 	Discarded uint64 `json:"discarded_files,omitempty"` // deleted or cut in advance, to make room
 	KeptQuota bool   `json:"kept_quota,omitempty"`      // the directory has another one than in the snapshot
 	Promoted  bool   `json:"promoted,omitempty"`        // it was the target of a mirror
+
+	KeptVolumes []string `json:"kept_volumes,omitempty"` // whose directories the snapshot lacks
 }
 
 // Restore makes the live directory equal to one at or below DIR/.snap/NAME. It first takes a snapshot, and
@@ -98,7 +102,7 @@ func (x *restoration) run() error {
 	}
 	defer x.live.Close()
 	if x.live != nil {
-		if x.records, err = treecopy.FindRecords(x.live); err != nil {
+		if err := x.findRecords(); err != nil {
 			return errors.Join(nofollow.Wrap(x.result.Directory, err), undo())
 		}
 	}
@@ -132,6 +136,15 @@ func (x *restoration) run() error {
 		x.result.Promoted = true
 		_, err = x.goLive(x.at.liveDir, name)
 	}
+	return err
+}
+
+func (x *restoration) findRecords() (err error) {
+	if x.records, err = treecopy.FindRecords(x.live); err != nil {
+		return err
+	}
+	x.records.Volumes, err = treecopy.FindVolumes(x.live, x.source)
+	x.result.KeptVolumes = slices.Sorted(maps.Values(x.records.Volumes))
 	return err
 }
 

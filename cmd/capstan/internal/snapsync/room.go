@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -221,7 +222,7 @@ func (c Copier) discardNewer(ctx context.Context, source, live *node, kept treec
 		Visit: func(f *nofollow.Found) (bool, error) {
 			switch f.Kind() {
 			case unix.S_IFDIR:
-				if f.Parent.Parent == nil && kept.InTree(f.Name) {
+				if f.Parent.Parent == nil && kept.InTree(f.Name) || kept.Volumes[strings.Join(f.Names(), "/")] != "" {
 					return false, nil
 				}
 				changed, err := timeXattr(f.Node, "ceph.dir.rctime")

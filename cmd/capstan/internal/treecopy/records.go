@@ -34,6 +34,9 @@ const (
 type Records struct {
 	trees   []string // the names of entries
 	volumes string   // the path of /volumes, if that is the directory or an entry
+
+	// Volumes are those that the source lacks. FindRecords leaves them to FindVolumes.
+	Volumes Volumes
 }
 
 // FindRecords finds none in other file systems, or among the entries that the caller may not look up.
@@ -80,7 +83,12 @@ func (r Records) IsVolumeRecord(below string, mode, uid uint32) bool {
 // Keeps reports whether a copy with KeepRecords leaves a change out.
 func (r Records) Keeps(c snapdiff.Change) bool {
 	isVolume := func(st *syscall.Stat_t) bool { return st != nil && r.IsVolumeRecord(c.Path, st.Mode, st.Uid) }
-	return r.InTree(c.Path) || r.InTree(c.From) || isVolume(c.Old) || isVolume(c.New)
+	return r.InTree(c.Path) || r.InTree(c.From) || isVolume(c.Old) || isVolume(c.New) ||
+		c.Kind == snapdiff.Removed && r.Volumes.Touches(c.Path)
+}
+
+func (r Records) holdsVolume(d *dir, name string) bool {
+	return len(r.Volumes) > 0 && r.Volumes[d.path(name)] != ""
 }
 
 func inCluster(dir *node) bool {
@@ -109,7 +117,10 @@ func (r *run) findKeptRecords() (err error) {
 	if r.roots.file != "" {
 		return r.checkTreeOfDestination()
 	}
-	if r.keptRecords, err = FindRecords(r.roots.dst); err != nil || r.Records == KeepRecords {
+	if r.keptRecords, err = FindRecords(r.roots.dst); err != nil {
+		return inDestination(err)
+	}
+	if r.keptRecords.Volumes, err = FindVolumes(r.roots.dst, r.roots.src); err != nil || r.Records == KeepRecords {
 		return inDestination(err)
 	}
 	if err := r.checkTreeOfDestination(); err != nil {

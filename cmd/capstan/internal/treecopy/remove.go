@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path"
 
 	"golang.org/x/sys/unix"
 
@@ -14,7 +13,6 @@ import (
 
 var (
 	errOtherMount = errors.New("another file system is mounted here")
-	errVolume     = errors.New("it is a volume: remove it with `capstan volume rm`, or exclude /volumes")
 	errStays      = errors.New("the directory of this name could not be removed")
 	errOccupied   = errors.New("it has snapshots, or somebody has just added an entry")
 )
@@ -58,8 +56,10 @@ func (r *run) openSurplus(d *dir, name string) (old *node, sub *dir, err error) 
 		d.stays.Store(true)
 	case !isDir:
 		return old, nil, nil
-	case d.depth <= 1 && r.Records == ReplaceRecords && path.Dir(d.path(name)) == r.keptRecords.volumes:
-		err = inDestination(errVolume)
+	case r.keptRecords.holdsVolume(d, name) && r.Records == KeepRecords:
+		d.stays.Store(true)
+	case r.keptRecords.holdsVolume(d, name):
+		err = inDestination(errVolume(r.keptRecords.Volumes[d.path(name)]))
 	case old.MountedIn(d.dst):
 		err = inDestination(errOtherMount)
 	case r.roots.srcID.is(old):
