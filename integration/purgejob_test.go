@@ -41,6 +41,9 @@ func TestAJobIsPreviewedAndLeavesEvidence(t *testing.T) {
 	s.shows(asAnn+"capstan find --expiring", "unused for 30d", "!./old")
 	s.shows(asAnn+"capstan find --expiring=31d", "./old\n")
 
+	s.must("capstan purge $M/scratch --unused 30d --apply --record night --exclude /scratch/ann/envs")
+	s.shows(asAnn+"capstan find --expiring=31d", "./old\n", "!python")
+
 	s.must("sed -i s,DIR=/scratch,DIR=/other, $T/capstan-purge.night; " + purge + "--apply")
 	s.shows("! capstan find --expiring $M/scratch", "no nightly purge")
 	s.shows("capstan find --expiring $M/other; capstan purge --forget night; ! capstan find --expiring $M/other", "no nightly purge")

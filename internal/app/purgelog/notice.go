@@ -26,6 +26,8 @@ type Notice struct {
 	UnusedSeconds float64   `json:"unused_seconds"`
 	Due           time.Time `json:"due"` // the next run begins by then
 	Exclude       []string  `json:"exclude,omitempty"`
+	// FromRoot is the path from the root of the file system, if that is known. An exclusion may begin with it.
+	FromRoot string `json:"from_root,omitempty"`
 	// TooManyExclusions says that Exclude was left out.
 	TooManyExclusions bool `json:"too_many_exclusions,omitempty"`
 }

@@ -49,7 +49,8 @@ func (pr *Printer) leaveEvidence(ctx context.Context, s *vfs.Session, p *Purge, 
 	if p.topIno == 0 || ctx.Err() != nil {
 		return err
 	}
-	notice := purgelog.Notice{Dir: p.topIno, Path: p.Exclude.top, UnusedSeconds: age.Seconds(), Exclude: p.Exclude.patterns}
+	notice := purgelog.Notice{Dir: p.topIno, Path: p.Exclude.top, UnusedSeconds: age.Seconds(), Exclude: p.Exclude.patterns,
+		FromRoot: p.Exclude.paths.fromRoot}
 	if err := purgelog.Publish(ctx, s, pr.Record, notice); err != nil {
 		p.warn(fmt.Sprintf("`capstan find --expiring` will not know of this purge: %v", err))
 	}

@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -21,7 +22,7 @@ func NewForecast(n purgelog.Notice, until time.Time) (*Forecast, error) {
 		until = n.Due
 	}
 	f := &Forecast{since: until.Add(-time.Duration(n.UnusedSeconds * float64(time.Second)))}
-	paths := treePaths{given: n.Path, absolute: n.Path, resolved: n.Path, fromRoot: n.Path}
+	paths := treePaths{given: n.Path, absolute: n.Path, resolved: n.Path, fromRoot: cmp.Or(n.FromRoot, n.Path)}
 	for _, pattern := range n.Exclude {
 		if err := f.exclude.add(paths, &exclude.Rule{Text: pattern}, []string{pattern}); err != nil {
 			return nil, fmt.Errorf("the exclusions of the purge: %w", err)
