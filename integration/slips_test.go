@@ -118,6 +118,7 @@ var slips = map[string][]slip{
 		warned("$M/bob --every 7d --keep-daily 8 && capstan snap schedule $M/bob --every 1d --keep-daily 8 && "+
 			"capstan snap schedule $M/bob --remove", "no longer has --every 7d"),
 		warned("$M/new --remove", "removed the schedule --every 1h --keep-last 2"),
+		warned("$M/bob --every 3m --keep-last 4 && capstan snap schedule $M/bob --remove", "write --every 90d"),
 		warned(". --remove", "had no schedule"),
 		refused(". --keep-last 0", "--every"),
 		refused(". --every 1h", "--keep"),
@@ -207,8 +208,9 @@ var slips = map[string][]slip{
 		warned("other size 2 && capstan pool set other size 3", "delete all but 2"),
 		warned("other min_size 1 && capstan pool set other min_size 2", "where it needed 2"),
 		refused("data class sdd", `class "sdd"`),
+		warned("$(capstan pool create coded pg_num=1 >&2; echo coded) ec 2+1 && capstan pool rm coded --yes", "the loss of 1 of its disks"),
 		refused("data ec_class sdd", `class "sdd"`),
-		refused("data pg_num 25600", "can never be lowered"),
+		refused("other pg_num 1100", "can never be lowered"),
 	},
 	"server hold":     {refused("typo --for 1h", "no server"), refused("typo", "--for")},
 	"server retire":   {refused("typo", "no server")},

@@ -26,9 +26,12 @@ func askMonitors[T any](ctx context.Context, env *connect.Env, words ...string) 
 // lastingChange takes the arguments of `pool set`.
 func lastingChange(ctx context.Context, env *connect.Env, args []string) (string, error) {
 	const suspectGrowth, usualPGs = 16, 1024
-	name, setting := args[0], args[1]
-	n, notNumber := strconv.Atoi(args[2])
-	if notNumber != nil || !slices.Contains([]string{"size", "min_size", "pg_num"}, setting) {
+	name, setting, value := args[0], args[1], args[2]
+	if setting == "ec" {
+		_, value, _ = strings.Cut(value, "+") // the parity shards
+	}
+	n, notNumber := strconv.Atoi(value)
+	if notNumber != nil || !slices.Contains([]string{"size", "min_size", "pg_num", "ec"}, setting) {
 		return "", nil
 	}
 	pools, err := askMonitors[[]struct {
@@ -44,6 +47,9 @@ func lastingChange(ctx context.Context, env *connect.Env, args []string) (string
 			return fmt.Sprintf("pool %q had %d replicas, and the OSDs now delete all but %d", name, p.Size, n), nil
 		case setting == "min_size" && n < p.MinSize:
 			return fmt.Sprintf("pool %q now acknowledges writes that are on %d disks, where it needed %d", name, n, p.MinSize), nil
+		case setting == "ec" && n < p.Size-1:
+			return fmt.Sprintf("the encoded data of pool %q survives the loss of %d of its disks, and its replicas that of %d",
+				name, n, p.Size-1), nil
 		case setting == "pg_num" && n > max(suspectGrowth*p.PGNum, usualPGs):
 			return fmt.Sprintf("pool %q grows from %d to %d PGs, which cannot be undone: aim for 100 replicas of PGs on each OSD",
 				name, p.PGNum, n), nil

@@ -53,8 +53,9 @@ counted in UTC. New flags replace the whole schedule. Snapshots that were taken 
 		case want.Retained() == 0 || want.Retained() >= wire.MaxSnapshots:
 			return want, fmt.Errorf("the --keep flags must retain 1 to %d snapshots in all, as in --keep-last 24", wire.MaxSnapshots-1)
 		}
-		if *every == time.Minute {
-			warnf(cmd, "that is a snapshot every minute; for one a month, write --every 30d")
+		const monthsInAYear = 12
+		if n := int(every.Minutes()); n > 0 && *every%time.Minute == 0 && monthsInAYear%n == 0 {
+			warnf(cmd, "--every %dm means minutes; for months, write --every %dd", n, 30*n)
 		}
 		return want, replaceSchedule(cmd, args[0], want)
 	})
