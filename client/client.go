@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/filelock"
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -209,7 +210,7 @@ func (c *Client) Close(ctx context.Context) error {
 	defer o.End()
 	for _, in := range c.data.Files.Members() {
 		if in.Attr.Nlink > 0 {
-			in.LoseWrites(uint64(in.Buffer.All().Bytes()), op.ErrClosed, in.WritersSince(0)...)
+			in.LoseWrites(loss.Entry{Bytes: uint64(in.Buffer.All().Bytes()), Cause: op.ErrClosed, By: in.WritersSince(0)})
 		}
 	}
 	for _, in := range c.inodes.Active.Members() {

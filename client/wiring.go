@@ -81,7 +81,8 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 		Usage: meters, DirtyExpire: int64(cfg.DirtyExpire)}
 	inlines := &inline.Cache{Inodes: inodes, Caps: caps}
 	data := &writeback.Writer{Env: env, Sessions: sessions, Store: store, Caps: caps, Inline: inlines, Ahead: ahead,
-		Files: inodes.NewSet(), Budget: buffer.Budget{Max: cfg.DirtyMax, Ceiling: cfg.DirtyCeiling}}
+		Files: inodes.NewSet(), Budget: buffer.Budget{Max: cfg.DirtyMax, Ceiling: cfg.DirtyCeiling,
+			Mirrored: func() int64 { return env.State.BufferedBytes() }}}
 	quotas := &quota.Quotas{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps, Data: data}
 	replies := &reply.Applier{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps, Created: data.Created}
 	changes := &delegation.Manager{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps,

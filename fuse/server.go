@@ -191,13 +191,12 @@ func newServer(cfg Config) (*Server, options, error) {
 	}
 	s := &Server{point: mountpoint{dir: dir}, log: cfg.Log, done: make(chan struct{}), succession: cfg.Succession}
 	s.fs = newFileSystem(cfg.Client, o, cfg.Log)
-	async := o.flags&(unix.MS_DIRSYNC|unix.MS_SYNCHRONOUS) == 0
-	cfg.Client.SetAsync(async)
+	cfg.Client.SetAsync(o.flags&(unix.MS_DIRSYNC|unix.MS_SYNCHRONOUS) == 0)
 	s.fs.seedBugs(cfg.Wrong)
 	s.fs.own.fs, s.fs.own.mountpoint = s.fs, &s.point
 	if s.succession != nil {
 		s.fs.persist(s.succession.State)
-		s.succession.State.Messages.Keep(async && s.succession.Restart)
+		s.succession.State.Messages.Keep(s.succession.Restart)
 	}
 	return s, o, nil
 }

@@ -54,7 +54,7 @@ func TestSuccessorListsWhatDiedWithTheMountProcess(t *testing.T) {
 	must(t, writeSynced(s.mnt+"/first", make([]byte, 100_000)))
 	name := filepath.Join(s.mnt, "a/b/closed")
 	must(t, errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, make([]byte, 100_000), 0o644)))
-	s.crash(t)
+	s.crashWithLoss(t)
 	saysEventually(t, c, []string{name}, "lost", s.mnt)
 }
 

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -35,8 +34,8 @@ func TestNoSyncVouchesForLostData(t *testing.T) {
 	must(t, os.Chmod(s.mnt, 0o777))
 	author, stranger := userShell(t, s.mnt, "2001"), userShell(t, s.mnt, "2002")
 	author("seq 9999 >original && echo old >state && capstan sync .", "ok")
-	author("for name in read replacing moved emptied; do cat original >$name; done; exec 8>open && echo data >&8", "ok")
-	s.crash(t)
+	author("for name in read replacing moved emptied; do cat original >$name; done; exec 8>open && echo data >&8 && sync .", "ok")
+	s.crashWithLoss(t)
 
 	stranger("capstan sync . && sync -f . && cat read && capstan lost .", "no loss of yours")
 	s.takeOver(t)
@@ -72,7 +71,7 @@ func TestUnmountListsTheLossesThatNobodyHasAccepted(t *testing.T) {
 	must(t, os.WriteFile(s.mnt+"/warm", []byte(strings.Repeat("x", 1<<16)), 0o644))
 	c.Must("sync", s.mnt)
 	must(t, os.WriteFile(s.mnt+"/lost", []byte(strings.Repeat("x", 1<<16)), 0o644))
-	s.crash(t)
+	s.crashWithLoss(t)
 	saysEventually(t, c, []string{s.mnt + "/lost"}, "lost", s.mnt)
 	saysEventually(t, c, []string{"capstan_mount_pending_losses"}, "daemon", s.mnt, "metrics")
 	out, err := c.Run("umount", s.mnt)
@@ -89,7 +88,7 @@ func TestSquashedRootAcceptsEverybodysLosses(t *testing.T) {
 	s := survivor{Cluster: c, mnt: c.Mount("--conf", key, "-o", "restart,allow_other", "--dirty-expire", "1m")}
 	author := userShell(t, s.mnt, "2001")
 	author("seq 9999 >original && capstan sync . && exec 8>copy && cat original >&8", "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	author("! cmp original copy", "ok")
 	author("capstan sync .", "capstan lost")
 	startInterpreter(t, s.mnt, "bash")("getfattr -n ceph.mount.accept_all .", "ok")
@@ -136,7 +135,7 @@ func TestACloseThatNobodySeesEndsNoStop(t *testing.T) {
 	shell := userShell(t, s.mnt, "2001")
 	shell("seq 9999 >original && sync original && coproc bash -c 'exec 8>copy; cat original >&8; echo copied; read; cat /dev/null 8>&-'", "ok")
 	shell(`read -u "${COPROC[0]}"`, "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	shell(`echo >&"${COPROC[1]}" && wait && touch new`, "ok")
 	shell("rm original", ioError)
 
@@ -150,7 +149,7 @@ func TestReleasedSuccessorReportsALoss(t *testing.T) {
 	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
 	shell := startInterpreter(t, s.mnt, "bash")
 	shell("seq 9999 >original && sync -f . && cat original >copy", "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	shell("! cmp original copy && exec 8<copy", "ok")
 	c.UseBinary(harness.BinaryOf(t, "0.6.0"))
 	s.takeOver(t)
@@ -162,7 +161,7 @@ func TestALostFileIsListedWhereItWasMoved(t *testing.T) {
 	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
 	shell := startInterpreter(t, s.mnt, "bash")
 	shell("mkdir tmp done && seq 9999 >warm && sync -f . && cat warm >tmp/result && mv tmp/result done/", "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	saysEventually(t, c, []string{s.mnt + "/done/result"}, "lost", s.mnt)
 }
 
@@ -172,7 +171,7 @@ func TestAFailedCloseFreesNoChild(t *testing.T) {
 	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
 	shell := startInterpreter(t, s.mnt, "setsid", "bash")
 	shell("seq 9999 >part && sync part && exec 8>all && cat part >&8", "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	shell("exec 8>&- && ls", "ok")
 	shell("sleep 0.2; rm part", ioError) // the kernel releases the file after the close
 }
@@ -183,7 +182,7 @@ func TestSyncFollowsALinkToAnotherMount(t *testing.T) {
 	must(t, errors.Join(os.Mkdir(s.mnt+"/dir", 0o755), os.Symlink(s.mnt+"/dir", s.other+"/link")))
 	shell := startInterpreter(t, s.other, "bash")
 	shell("cd link && seq 9999 >original && sync original && cat original >copy", "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	for _, path := range []string{".", s.other + "/link"} {
 		shell(programForUsers(t)+" sync "+path, "changes are lost")
 		shell(programForUsers(t)+" lost "+path, "/dir/copy")
@@ -195,9 +194,11 @@ func TestUnmountDoesNotVouchForACrashedMount(t *testing.T) {
 		c := harness.Up(t, harness.Args("--osds", "1")) // in a directory that another mount has used, the close would store the data
 		mnt := c.Mount("-o", options, "--dirty-expire", "1m")
 		must(t, os.WriteFile(mnt+"/"+options, []byte(strings.Repeat("x", 1<<16)), 0o644))
-		var status struct{ PID int }
-		must(t, json.Unmarshal([]byte(c.Must("daemon", mnt, "status", "--json")), &status))
-		must(t, unix.Kill(status.PID, unix.SIGKILL))
+		if options == "restart" {
+			survivor{Cluster: c, mnt: mnt}.crashWithLoss(t)
+		} else {
+			must(t, unix.Kill(mountPID(t, c, mnt), unix.SIGKILL))
+		}
 		refuses(t, c, []string{want, "is unmounted"}, "umount", mnt)
 	}
 }
@@ -209,7 +210,7 @@ func TestOnlyTheCommandWhoseCloseHasFailedIsFreed(t *testing.T) {
 	shell := userShell(t, s.mnt, "2001")
 	shell("seq 9999 >original && mkfifo copied go && exec 6<>copied 7<>go && capstan sync .", "ok")
 	shell(`bash -c '{ cat original; echo >&6; read -u 7; x=$(true); } >copy; exec rm original' & read -u 6`, "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	shell("echo >&7; wait; test -e original", "ok")
 }
 
@@ -229,66 +230,8 @@ func TestNoSyncVouchesForTheMappingOfADaemon(t *testing.T) {
 	shell := startInterpreter(t, s.mnt, "setsid", "bash")
 	shell(`setsid -w setpriv --reuid 2001 --regid 2001 --clear-groups /usr/bin/python3 -c `+
 		`'import mmap, os; m = mmap.mmap(8, 0); m[:4] = b"copy"; m.close(); os.close(8)' 8<>out`, "ok")
-	s.crash(t)
+	s.crashWithLoss(t)
 	userShell(t, s.mnt, "2001")("capstan sync .", "capstan lost")
 	userShell(t, s.mnt, "2002")("capstan sync .", "ok")
 	c.Must("lost", "--accept", s.mnt)
-}
-
-// SQLite trusts the index in db-shm for as long as any process has that file locked.
-func TestADatabaseLosesItsLocksWithItsData(t *testing.T) {
-	const program = `
-import os, sqlite3, sys
-db = sqlite3.connect("db", isolation_level=None)
-for line in sys.stdin:
-    try:
-        for statement in line[2:line.index("; }")].split(";"):
-            if statement.strip() == "exec":  # that closes db-shm in the child, which writes the mapping back
-                os.system("true")
-            elif statement.strip() == "sync":
-                os.system("sync -f .")
-            elif statement == "close":
-                db.close()
-            else:
-                print(db.execute(statement).fetchall())
-        print("ok")
-    except sqlite3.Error as e:
-        print(e)
-    print(end="\0", flush=True)
-`
-	const insert = "insert into t values (randomblob(3000))"
-	for name, c := range map[string]struct{ beforeCrash, syncedRows string }{
-		"the index goes back to an empty log": {"pragma wal_checkpoint(truncate); sync; " + insert + "; " + insert + "; exec", "3"},
-		"the index goes back":                 {"pragma synchronous=full; " + insert + "; " + insert + "; exec", "3"},
-		"the index has lost frames":           {"pragma synchronous=normal; " + insert, "1"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			harness.Need(t, "sqlite3")
-			cluster := harness.Up(t, harness.Args("--osds", "1"))
-			s := survivor{cluster, cluster.Mount("-o", "restart", "--dirty-expire", "1m"), cluster.Mount()}
-			sh(t, s.mnt, "mkdir changed untouched")
-			server := startInterpreter(t, s.mnt+"/changed", "setsid", "python3", "-c", program)
-			bystander := startInterpreter(t, s.mnt+"/untouched", "setsid", "python3", "-c", program)
-			server("pragma journal_mode=wal; create table t(v); "+insert, "ok")
-			bystander("pragma journal_mode=wal; create table t(v)", "ok")
-			cluster.Must("sync", s.mnt)
-			server(c.beforeCrash, "ok")
-
-			s.crash(t)
-			for _, next := range []func(*testing.T){func(*testing.T) {}, s.takeOver} {
-				next(t)
-				server("pragma wal_checkpoint", "(1, -1, -1)") // it gets no lock
-				bystander(insert, "ok")
-			}
-			says(t, cluster, []string{"locks", "/changed/db-shm", "/changed/db\n"}, "lost", s.mnt)
-			cluster.Must("lost", "--accept", s.mnt)
-			sh(t, s.mnt, `! sqlite3 changed/db "insert into t values (1)"`)
-			server("close", "ok")
-			const check = "select count(*) from t where length(v) = 3000; pragma integrity_check"
-			if got := sh(t, s.other, `sqlite3 changed/db "$1"`, check); got != c.syncedRows+"\nok\n" {
-				t.Errorf("the database has %q, want %s rows", got, c.syncedRows)
-			}
-			cluster.Must("lost", "--accept", s.mnt)
-		})
-	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
@@ -20,6 +21,7 @@ import (
 func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 	const size = 20000
 	s := newSurvivor(t, "-o", "restart")
+	admin := startInterpreter(t, "/", "bash") // a later child would inherit the open files, and wait for the stopped mount
 	for round := range 3 {
 		old := s.process(t)
 		path := fmt.Sprint(s.mnt, "/f", round)
@@ -40,6 +42,7 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 			done <- err
 		}()
 		awaitPread(t, <-thread, done)
+		admin(harness.Binary(t)+" blocklist add --conf "+s.Conf()+" "+old.Client, "ok")
 		must(t, syscall.Kill(old.PID, syscall.SIGKILL))
 		s.processAfter(t, old.Generation)
 
@@ -54,9 +57,8 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 			t.Errorf("the next read has zeros among its %d bytes, or fails: %v", len(again), err)
 		}
 		expectErrno(t, "fsync of the lost data", writer.Sync(), syscall.EIO)
-		if err := f.Close(); !errors.Is(err, syscall.EIO) {
-			must(t, err)
-		}
+		expectErrno(t, "close of the lost data", writer.Close(), syscall.EIO)
+		must(t, f.Close())
 	}
 	sh(t, s.mnt, "getfattr -n ceph.mount.accept_all .")
 }

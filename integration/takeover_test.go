@@ -84,6 +84,16 @@ func (s survivor) crash(t *testing.T) {
 	s.processAfter(t, old.Generation)
 }
 
+// crashWithLoss costs the process its session too, and so all that it has not synced. The test itself must
+// have no file open there, or the command that it starts would wait for the stopped process.
+func (s survivor) crashWithLoss(t *testing.T) {
+	old := s.process(t)
+	stopProcess(t, old.PID)
+	s.Must("blocklist", "add", old.Client)
+	must(t, syscall.Kill(old.PID, syscall.SIGKILL))
+	s.processAfter(t, old.Generation)
+}
+
 func openWith(t *testing.T, path, data string) *os.File {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
@@ -308,18 +318,21 @@ func takeOverReleasedMount(t *testing.T, version string) {
 func TestRestartAfterKill(t *testing.T) {
 	s := newSurvivor(t, "-o", "restart,noatime")
 	check := s.setUpStates(t)
-	synced, lost := openWith(t, s.mnt+"/synced", "kept"), openWith(t, s.mnt+"/lost", "kept")
-	must(t, errors.Join(synced.Sync(), lost.Sync()))
-	_, err := io.WriteString(lost, " and lost")
-	must(t, errors.Join(err, os.Mkdir(s.mnt+"/own", 0o755), os.WriteFile(s.mnt+"/own/closed", []byte("lost"), 0o644)))
+	sh(t, s.other, `mkdir far/striped; setfattr -n ceph.dir.layout -v "stripe_unit=65536 stripe_count=3" far/striped`)
+	appended := openWith(t, s.mnt+"/appended", "synced")
+	must(t, appended.Sync())
+	_, err := io.WriteString(appended, " and buffered")
+	must(t, err)
+	sh(t, s.mnt, `mkdir own; echo small >own/closed; seq 400000 >far/large; touch -d @1000 far/large
+		seq 200000 >far/striped/f`)
 
 	old := s.process(t)
 	s.crash(t)
-	expectErrno(t, "fsync of lost data", lost.Sync(), syscall.EIO)
-	expectErrno(t, "fsync of a file that was closed", openWith(t, s.mnt+"/own/closed", "").Sync(), syscall.EIO)
-	must(t, errors.Join(lost.Sync(), synced.Sync()))
 	check()
-	shellIn(t, s.other, "", `test "$(cat lost synced)" = keptkept`)
+	sh(t, s.other, `test "$(cat appended own/closed)" = "synced and bufferedsmall"; seq 400000 | cmp - far/large
+		test $(stat -c %Y far/large) = 1000; seq 200000 | cmp - far/striped/f`)
+	must(t, appended.Sync())
+	s.Must("sync", s.mnt)
 	if fenced := s.Must("blocklist", "ls"); !strings.Contains(fenced, old.Client) {
 		t.Errorf("%s is not fenced:\n%s", old.Client, fenced)
 	}

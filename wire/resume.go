@@ -38,6 +38,8 @@ type SessionResume struct {
 
 	// DropsChanges says that the asynchronous requests that the predecessor had not sent are lost.
 	DropsChanges bool `wire:"optional,7"`
+	// Unflushed has the files whose buffered data or dirty attributes the successor has. Their write caps stay.
+	Unflushed []Ino `wire:"optional,7"`
 }
 
 // SessionResumed answers SessionResume. Earlier messages were meant for the predecessor. If the
@@ -46,7 +48,7 @@ type SessionResumed struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Attempt  uint64
 	Known    bool
-	Kept     []Ino            // those of Mapped whose caps stayed
+	Kept     []Ino            // those of Mapped and Unflushed whose caps stayed
 	Applied  []AppliedRequest // those of InFlight that took effect; the others never will
 }
 

@@ -166,7 +166,8 @@
 //
 //   - `logged-crash`: the mount process is killed while four programs write, rename, truncate, copy and delete.
 //     They sync by fsync of files and directories, by `capstan sync` or by `sync -f`. Before they do, their
-//     files may be read, another host may use their directories, and the mount may be taken over.
+//     files may be read, another host may use their directories, and the mount may be taken over. With
+//     `restart`, nothing may be lost.
 //   - `logged-crash-rank`: the same, and the rank is killed too.
 //   - `logged-migrate`: the host is cut off while it reads files by read, O_DIRECT and a mapping, and
 //     `capstan migrate` moves them to another pool.

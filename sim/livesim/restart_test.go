@@ -21,13 +21,14 @@ import (
 // restartable is a client with the option restart.
 type restartable struct {
 	*user
-	state *mountstate.State
+	state   *mountstate.State
+	handles map[uint64]*client.File // that the last successor has inherited
 }
 
 func (c *cluster) mountRestartable() *restartable {
 	state, err := mountstate.New()
 	c.must(err)
-	r := &restartable{c.mount(), state}
+	r := &restartable{user: c.mount(), state: state}
 	state.Messages.Keep(true)
 	r.Persist(state)
 	return r
@@ -71,7 +72,7 @@ func (r *restartable) resume() (finish func()) {
 	next.SetAsync(true)
 	r.user = next
 	c.clients = append(c.clients, next)
-	resumption.Files()
+	r.handles = resumption.Files()
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	c.Cleanup(cancel)
 	c.must(resumption.Connect(ctx, nil))
@@ -153,12 +154,8 @@ func TestChangesOfNamesSurviveACrashAtAnyMoment(t *testing.T) {
 		}
 		p.expectAll(p.user)
 		p.expectAll(peer)
-		for _, loss := range p.Losses().Losses {
-			if loss.What != "data" {
-				c.Errorf("the successor reports %+v", loss)
-			}
-		}
-		c.must(p.as(2).remove("original")) // lost data may have stopped the publisher
+		p.expectNoLoss()
+		c.must(p.remove("original"))
 	})
 }
 

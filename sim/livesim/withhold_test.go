@@ -86,27 +86,6 @@ func TestWithheldReplacementOrTruncationLeavesAPrefix(t *testing.T) {
 	})
 }
 
-// The copy dies with the process, before the deletions have left the host.
-func TestSuccessorWithholdsTheDeletionsThatNoLaterChangeNeeds(t *testing.T) {
-	simulate(t, func(c *cluster) {
-		r := c.mountRestartable()
-		o := outage{c, r.user, c.mount()}
-		o.must(errors.Join(o.away.writeFile("read", large("read")), o.away.sync()))
-		o.delegate("d")
-		o.must(errors.Join(o.away.mkdir("d/sub"), o.away.writeFile("d/sub/f", []byte("old")), o.away.sync()))
-		o.away.setCut(true)
-		o.must(errors.Join(o.away.writeFile("d/copy", large("copy")), o.away.remove("d/a"), o.away.remove("d/sub/f"), o.away.rmdir("d/sub"),
-			o.away.remove("d/b"), o.away.rename("d/c", "d/b"), o.away.writeFile("d/temporary", nil), o.away.remove("d/temporary")))
-		r.crash()
-		r.resume()()
-		time.Sleep(time.Second)
-		outage{c, r.user, o.peer}.expectLosses([]string{"data /d/copy", "unlink /d/a", "unlink /d/sub/f", "rmdir /d/sub"})
-		for name, want := range map[string][]byte{"d/a": []byte("old"), "d/sub/f": []byte("old"), "d/c": nil, "d/temporary": nil} {
-			o.peer.expect(name, want)
-		}
-	})
-}
-
 func TestWaitingRemovalsFailAfterAnybodysLoss(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		for _, name := range []string{"deleted", "emptied", "moved"} {

@@ -30,6 +30,9 @@ type Usage struct {
 type Budget struct {
 	Max     int64 // dirty_max; negative: nothing is buffered
 	Ceiling int64 // to which a fast or long link may raise that
+	// Mirrored returns the size of the buffers' copies in the mount's state, to which the limit applies too. A
+	// copy has whole blocks, and is larger than a buffer of scattered bytes. The function may be nil.
+	Mirrored func() int64
 
 	grown atomic.Int64
 	seq   atomic.Uint64 // counts buffered writes
@@ -93,6 +96,9 @@ func (b *Budget) Reserve(n Need, now int64) Verdict {
 
 func (b *Budget) judge(n Need, now int64) (v Verdict) {
 	u, memory := &b.used, b.used.Memory+b.reserved.Memory
+	if b.Mirrored != nil {
+		memory = max(memory, b.Mirrored()+b.reserved.Memory)
+	}
 	data, dataLimit := u.Bytes+b.reserved.Bytes+n.Bytes, b.Limit()
 	total, limit := memory+b.copying+n.Memory, max(dataLimit, minMemory)
 	v.Fits, v.Others = data <= dataLimit && total <= limit || memory == 0, b.reserved.Space

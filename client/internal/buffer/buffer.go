@@ -4,11 +4,13 @@ package buffer
 
 import (
 	"cmp"
+	"iter"
 	"math"
 	"slices"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -35,7 +37,8 @@ type Buffer struct {
 	store  objio.Granter // of the instance that accepted the writes
 	ino    wire.Ino
 	layout wire.Layout
-	unsent int // bytes that are in no flight
+	unsent int                    // bytes that are in no flight
+	mirror *mountstate.FileBuffer // nil unless the mount outlives its process
 }
 
 // Object is the buffered part of one object. It has one flight at most, so that two writes of a
@@ -65,6 +68,12 @@ type Flight struct {
 func New(budget *Budget, store objio.Granter, ino wire.Ino, layout wire.Layout) *Buffer {
 	return &Buffer{budget: budget, store: store, ino: ino, layout: layout}
 }
+
+// MirrorIn makes a new buffer keep a copy of its data for a successor process. The buffer closes the copy.
+func (b *Buffer) MirrorIn(mirror *mountstate.FileBuffer) { b.mirror = mirror }
+
+// Mirror adds a write to that copy. Put must follow.
+func (b *Buffer) Mirror(data []byte, off uint64) { b.mirror.Put(off, data) }
 
 // Since is the time of the oldest write for which no flush was begun, or 0.
 func (b *Buffer) Since() int64 { return b.since }
@@ -201,6 +210,7 @@ func (b *Buffer) Land(f *Flight) (n int64, again *Object) {
 	ob := f.object
 	n = int64(ob.flying.Bytes())
 	freed := Usage{-n, -n, -ob.flyingMemory, -ob.flyingMemory}
+	b.unmirrorFlight(ob)
 	if !ob.lent {
 		ob.flying.Recycle() // a copy of the request that is still queued somewhere fails its checksum
 	}
@@ -211,12 +221,57 @@ func (b *Buffer) Land(f *Flight) (n int64, again *Object) {
 	} else if ob.dirty.Oldest() <= b.goal {
 		again = ob
 	}
+	if len(b.Objects) == 0 {
+		b.closeMirror()
+	}
 	b.budget.Add(freed)
 	return n, again
 }
 
+// unmirrorFlight removes the bytes of a flight from the copy, except those that were written again since.
+func (b *Buffer) unmirrorFlight(ob *Object) {
+	if b.mirror == nil {
+		return
+	}
+	for _, e := range ob.flying {
+		stored := extent.At(e.Off, len(e.Data))
+		for _, newer := range ob.dirty.AppendParts(nil, stored, e.Off) {
+			b.unmirror(ob, extent.Between(stored.Off, newer.Off))
+			stored.Off = newer.End()
+		}
+		b.unmirror(ob, stored)
+	}
+}
+
+func (b *Buffer) unmirror(ob *Object, r extent.Range) {
+	for part := range b.inFile(ob, r) {
+		b.mirror.Forget(part.Off, part.End)
+	}
+}
+
+func (b *Buffer) closeMirror() {
+	b.mirror.Close()
+	b.mirror = nil
+}
+
+// inFile yields the ranges of the file that make up a range of an object, which may span stripe units.
+func (b *Buffer) inFile(ob *Object, r extent.Range) iter.Seq[extent.Range] {
+	return func(yield func(extent.Range) bool) {
+		for r.Off < r.End {
+			off := b.layout.FileOffset(ob.index, r.Off)
+			_, _, n := b.layout.Locate(off)
+			n = min(n, r.Len())
+			if !yield(extent.Between(off, off+n)) {
+				return
+			}
+			r.Off += n
+		}
+	}
+}
+
 // Drop forgets everything, flights included, and returns how many bytes that was.
 func (b *Buffer) Drop() (n int64) {
+	b.closeMirror()
 	for _, ob := range b.Objects {
 		flying, dirty := int64(ob.flying.Bytes()), int64(ob.bytes)
 		memory := ob.flyingMemory + int64(ob.dirty.Memory()) + ObjectOverhead
@@ -291,12 +346,9 @@ func (b *Buffer) All() (all extent.List) {
 	for _, ob := range b.Objects {
 		ob.lent = true
 		for _, e := range slices.Concat(ob.flying, ob.dirty) {
-			for len(e.Data) > 0 { // an extent may span stripe units
-				off := b.layout.FileOffset(ob.index, e.Off)
-				_, _, n := b.layout.Locate(off)
-				n = min(n, uint64(len(e.Data)))
-				all = append(all, extent.Extent{Off: off, Data: e.Data[:n]})
-				e.Off, e.Data = e.Off+n, e.Data[n:]
+			for part := range b.inFile(ob, extent.At(e.Off, len(e.Data))) {
+				all = append(all, extent.Extent{Off: part.Off, Data: e.Data[:part.Len()]})
+				e.Data = e.Data[part.Len():]
 			}
 		}
 	}

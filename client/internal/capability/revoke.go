@@ -208,7 +208,7 @@ func (m *Manager) endCap(in *inode.Inode) {
 			m.Data.Flush(in)
 			m.Report(in)
 		default:
-			in.Lose(loss.Entry{What: loss.Data, Bytes: uint64(m.Data.Drop(in)), Cause: err, By: in.WritersSince(0)})
+			in.Lose(loss.Entry{What: loss.Data, Bytes: uint64(m.Data.Drop(in)), Cause: err, By: in.WritersSince(0), Guards: true})
 			in.Dirty.Abandon()
 			in.Save()
 			m.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("size", in.Attr.Size).

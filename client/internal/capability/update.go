@@ -99,8 +99,19 @@ func (m *Manager) askRange(in *inode.Inode, size uint64) {
 	} else {
 		c.UpdateUnsent(size)
 	}
-	in.At.SendUpdate(u, true)
+	send(in, u, true)
 }
+
+// send follows NewUpdate. A flush is in the mount's state afterwards, so the inode's record no longer needs caps.
+func send(in *inode.Inode, u *wire.CapUpdate, urgent bool) {
+	in.At.SendUpdate(u, urgent)
+	if u.Dirty != 0 {
+		in.Save()
+	}
+}
+
+// UpdateSoon sends an update that may wait for another message.
+func (m *Manager) UpdateSoon(in *inode.Inode) { send(in, m.NewUpdate(in), false) }
 
 // FlushDirty sends an update if fields are dirty.
 func (m *Manager) FlushDirty(in *inode.Inode) {
@@ -132,7 +143,7 @@ func (m *Manager) EndWriting(in *inode.Inode) {
 	}
 	awaited := !in.Alone() && m.handOffs.expected(m.Env.Now())
 	if in.Cap.ID() != 0 && in.At.IsOpen() && !awaited {
-		in.At.SendUpdate(m.NewUpdate(in), false)
+		m.UpdateSoon(in)
 	} else {
 		m.Update(in)
 	}

@@ -47,6 +47,9 @@ func (f *Files) ReadAfter(o *op.Op, h *inode.Handle, r extent.Range, page bool, 
 		outdated = errors.Is(err, errOutdated)
 		return err
 	})
+	if err == nil { // the loss may have come during a wait
+		err = h.Guarded()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/quota"
@@ -41,7 +42,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 // loseStores records a failed write-back. After an eviction or a crash, the stores may have been a copy, so
 // their authors are stopped as for any other lost change.
 func (f *Files) loseStores(h *inode.Handle, bytes uint64, cause error) {
-	number := h.Inode.LoseWrites(bytes, cause, h.Mappers()...)
+	number := h.Inode.LoseWrites(loss.Entry{Bytes: bytes, Cause: cause, By: h.Mappers()})
 	if !errors.Is(cause, op.ErrLost) {
 		return
 	}
@@ -193,6 +194,10 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		f.Data.Cancel(room)
 		return false, f.Data.AwaitProgress(o, in)
 	}
+	if err := h.Guarded(); err != nil {
+		f.Data.Cancel(room)
+		return false, err
+	}
 	o.Through(h)
 	if !appends && in.MayExceed(r.Off) {
 		o.Overwriting(in.Attr.Btime)
@@ -207,8 +212,13 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		f.Caps.Update(in)
 	}
 	f.noteFootprint(h, r)
-	if appends {
+	switch {
+	case appends && buffers:
+		o.ReachAppending(in.Ino, r.End)
+	case appends:
 		o.Reach(mountstate.Uncertain)
+	case !buffers:
+		o.Reach(mountstate.Storing)
 	}
 	if buffers {
 		f.Data.Accept(in, data, r.Off, room)
@@ -221,9 +231,6 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		}
 		o.Reach(mountstate.Written)
 		return true, nil
-	}
-	if !appends {
-		o.Reach(mountstate.Storing)
 	}
 	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed
 	life, losses := f.Sessions.Life, in.Errors.Seq()

@@ -49,7 +49,24 @@ func (l *Locks) StopIndexers(o *op.Op) map[loss.Number]*inode.Inode {
 			stopped[l.stopHolders(in, &search)] = in
 		}
 	}
+	l.unguardBesideLostLocks(lost)
 	return stopped
+}
+
+// unguardBesideLostLocks lets a database recover whose users have all been stopped. It reads its files for that,
+// and would never get as far as the fsync that ends their guard.
+func (l *Locks) unguardBesideLostLocks(lost []*inode.Inode) {
+	dirs := map[wire.Ino]bool{}
+	for _, holder := range l.Env.State.Holders.All() {
+		if in := l.Inodes.Get(holder.Ino); in != nil && holder.Lost && !holder.Flock {
+			dirs[in.Location().Parent] = true
+		}
+	}
+	for _, in := range lost {
+		if dirs[in.Location().Parent] {
+			l.Env.Losses.Unguard(in.Ino)
+		}
+	}
 }
 
 // mayIndex reports whether a process can read a file that has lost changes, and lies beside one that it has locked.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
@@ -42,11 +41,12 @@ func (in *Inode) Lose(x loss.Entry) loss.Number {
 	return n
 }
 
-// LoseWrites is Lose for so many bytes that will never reach the OSDs.
-func (in *Inode) LoseWrites(n uint64, cause error, by ...author.Author) loss.Number {
-	number := in.Lose(loss.Entry{What: loss.Data, Bytes: n, Cause: cause, By: by})
+// LoseWrites is Lose for x.Bytes that will never reach the OSDs.
+func (in *Inode) LoseWrites(x loss.Entry) loss.Number {
+	x.What = loss.Data
+	number := in.Lose(x)
 	in.Blocks.Forget()
-	in.table.Env.Log.Error().Err(cause).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("bytes", n).
+	in.table.Env.Log.Error().Err(x.Cause).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("bytes", x.Bytes).
 		Msg("buffered writes are lost: fsync and close say so")
 	return number
 }

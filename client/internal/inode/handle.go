@@ -100,6 +100,15 @@ func (h *Handle) Lost() error {
 	return nil
 }
 
+// Guarded returns ErrLost while a handle for reading and writing must not build on a file that has lost data. A
+// program that uses the library sees the errors of all its calls, and needs no such guard.
+func (h *Handle) Guarded() error {
+	if env := h.Inode.table.Env; h.Read && h.Write && env.State != nil && env.Losses.Guarded(h.Inode.Ino) {
+		return op.ErrLost
+	}
+	return nil
+}
+
 // Writable implements op.OpenFile. Further writes would leave a gap where the lost ones were.
 func (h *Handle) Writable() error {
 	err := h.unwritable()

@@ -88,8 +88,9 @@ type Inode struct {
 	fresh        wire.AttrMask // groups that are current while their cap is issued
 	attrsSet     bool          // times or size were changed under Fx, which no size recovery would find
 	linksInDoubt bool
-	writes       *author.Writes     // nil until it is written
-	overwrites   *author.Overwrites // nil while the file is clean
+	unflushed    *mountstate.Unflushed // nil unless Saved is Unsynced
+	writes       *author.Writes        // nil until it is written
+	overwrites   *author.Overwrites    // nil while the file is clean
 	writers      author.Writers
 	reached      author.Order // the last change that Env.Reached has heard of
 

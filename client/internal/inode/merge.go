@@ -267,11 +267,11 @@ func (in *Inode) Save() {
 		r = state.Inodes.Add(mountstate.Inode{Ino: in.Ino})
 		in.Saved = r
 	}
+	in.saveUnflushed(state) // first, since the size makes an append count as accepted
 	r.Parent, r.Size, r.Mode, r.UID, r.GID, r.Nlink = in.Location().Parent, a.Size, a.Mode, a.UID, a.GID, a.Nlink
 	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm()
 	in.Errors.save(r)
 	r.Dirty = dirty
-	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate() || in.Stranded
 	stale := k.OldPages() || in.HasStalePages()
 	r.Cached, r.Mapped = k.Pages() || stale, in.Mapping.MayBeDirty()
 	r.Current = r.Mapped && !stale && !in.Mapping.Lost()

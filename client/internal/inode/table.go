@@ -234,6 +234,7 @@ func (t *Table) Remove(in *Inode) {
 	}
 	if state := t.Env.State; state != nil {
 		state.Inodes.Remove(in.Saved)
+		in.dropUnflushed(state)
 		in.writers.Clear(in.writerMirror())
 		in.Locks.Unmirror(in.LockMirror())
 		in.Saved, in.attrsSet = nil, false

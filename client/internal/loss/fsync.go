@@ -1,6 +1,8 @@
 package loss
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -79,4 +81,24 @@ func (l *Ledger) endUnreported(ino wire.Ino, match func(*record) bool) {
 		delete(l.unreported, ino)
 	}
 	l.noteUnreported()
+}
+
+// Guarded reports whether a file lacks buffered writes of which no fsync has told. A database would take the older
+// data for its own, and build further transactions on it.
+func (l *Ledger) Guarded(ino wire.Ino) bool {
+	if !l.AnyUnreported() {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.unreported[ino], func(r *record) bool { return r.Guards })
+}
+
+// Unguard follows when the users of a file learn of its loss in another way.
+func (l *Ledger) Unguard(ino wire.Ino) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range l.unreported[ino] {
+		r.Guards = false
+	}
 }

@@ -32,6 +32,7 @@ type Entry struct {
 
 	FailsFsync [3]wire.Ino // of these inodes; each may be 0
 	FailsSyncs bool
+	Guards     bool // see Ledger.Guarded
 }
 
 // Number names a loss in its ledger.
@@ -95,7 +96,7 @@ func (l *Ledger) Add(e Entry) Number {
 	}
 	l.last++
 	saved := mountstate.Loss{Number: l.last, Ino: e.Ino, Bytes: e.Bytes, UnixNs: time.Now().UnixNano(), Owner: e.Owner,
-		Unreported: e.FailsFsync, FailsSyncs: e.FailsSyncs}
+		Unreported: e.FailsFsync, FailsSyncs: e.FailsSyncs, Guards: e.Guards}
 	if errno, isErrno := errors.AsType[syscall.Errno](e.Cause); isErrno {
 		saved.Errno = uint32(errno)
 	}
@@ -113,7 +114,7 @@ func (l *Ledger) Add(e Entry) Number {
 func continues(e Entry, records []*record) bool {
 	for _, by := range e.By {
 		if !slices.ContainsFunc(records, func(r *record) bool {
-			untouched := r.FailsSyncs && !r.ToldUser && !r.ToldAdmin && r.Unreported == e.FailsFsync
+			untouched := r.FailsSyncs && !r.ToldUser && !r.ToldAdmin && r.Unreported == e.FailsFsync && r.Guards == e.Guards
 			sameLoss := e.What == Data && r.what() == Data && r.Ino == e.Ino && r.cause.Error() == e.Cause.Error()
 			return untouched && sameLoss && r.author() == by
 		}) {

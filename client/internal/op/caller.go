@@ -85,5 +85,14 @@ func (o *Op) Reach(stage mountstate.Stage) {
 	}
 }
 
+// ReachAppending precedes a buffered append that ends at the given offset.
+func (o *Op) ReachAppending(ino wire.Ino, end uint64) {
+	if p := o.Progress; p != nil {
+		p.Stage = mountstate.Repeatable // a successor must not see a stage with the wrong tid
+		p.Ino, p.Tid = ino, wire.Tid(end)
+		p.Stage = mountstate.Appending
+	}
+}
+
 // At reports whether the request is at a stage, which a crashed process may have left it in.
 func (o *Op) At(stage mountstate.Stage) bool { return o.Progress != nil && o.Progress.Stage == stage }

@@ -60,6 +60,7 @@ func (r *reclaim) strand(in *inode.Inode) {
 		f.discarded = f.deleted
 		r.files[in] = f
 		in.Stranded = true
+		in.Save() // a successor must not count on the buffer, which goes now
 		in.Ref()
 		fallthrough
 	case changed && !f.unstored: // an earlier reclaim has put its data back
@@ -252,6 +253,7 @@ func (r *reclaim) loseData(f *strandedFile) {
 	case len(rest) > 0:
 		x.What = loss.Data
 		x.Bytes = uint64(rest.Bytes())
+		x.Guards = true
 		in.Errors.LoseData(r.life)
 		in.Blocks.Forget()
 		work.number = in.Lose(x)

@@ -5,21 +5,25 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// requestID names a request or a flush.
+type requestID struct {
+	rank wire.Rank
+	tid  wire.Tid
+}
+
 // sendInherited sends the messages that the predecessor has left for a rank, and returns the tids of all
-// requests that the rank has to confirm. The messages precede SessionResume, so the rank still has the
-// delegations and caps under which they were made.
+// requests and flushes that the rank has to confirm. The messages precede SessionResume, so the rank still
+// has the delegations and caps under which they were made.
 func (r *Resumption) sendInherited(s *session.Session) (requests []wire.Tid) {
 	for _, m := range r.inherited {
 		if m.Rank != s.Rank {
 			continue
 		}
 		// An older rank has got them by a replay, or not at all.
-		if s.Speaks(wire.Level6) && !r.withheld[requestID{m.Rank, m.Tid}] {
+		if s.Speaks(wire.Level6) {
 			s.SendInherited(m)
 		}
-		if m.Body.WireType() == wire.TRequest {
-			requests = append(requests, m.Tid)
-		}
+		requests = append(requests, m.Tid)
 	}
 	for _, x := range r.state.Unconfirmed.All() {
 		if x.Rank == s.Rank && x.Tid != 0 {

@@ -26,7 +26,6 @@ func (crashError) Unwrap() error   { return op.ErrLost }
 const (
 	errCrashed      crashError = "the previous mount process died"
 	errNotConfirmed crashError = errCrashed + ", and the rank does not confirm the change"
-	errWithheld     crashError = errCrashed + " with unsynced data, so the older file was kept"
 	errInherited    crashError = "the previous mount process has lost changes, and no call has reported that"
 )
 
@@ -69,7 +68,11 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 		}
 		x := loss.Entry{What: loss.Data, Cause: errCrashed, By: writers[in.Ino]}
 		switch {
-		case saved.Unsynced:
+		case saved.Unsynced && !r.unflushed[in.Ino].survives():
+			if evicted { // which begins the next life
+				in.Errors.LoseData(r.Sessions.Life + 1)
+			}
+			x.Guards = true
 			n := r.lose(in, x)
 			if len(x.By) > 0 { // version 0.6.0 has saved no writers
 				r.Env.Losses.Stop(n, openForWriting(in), processes, nil)
@@ -100,8 +103,8 @@ func openForWriting(in *inode.Inode) wire.Ino {
 	return in.Ino
 }
 
-// unconfirmed returns the changes that a program has seen succeed, and that no rank confirms.
-func (r *Resumption) unconfirmed() (changes []mountstate.Unconfirmed) {
+// applied returns the requests and flushes that the ranks confirm.
+func (r *Resumption) applied() map[requestID]bool {
 	applied := map[requestID]bool{}
 	for _, s := range r.Sessions.All() {
 		if rank := r.of(s); rank.known() {
@@ -110,6 +113,12 @@ func (r *Resumption) unconfirmed() (changes []mountstate.Unconfirmed) {
 			}
 		}
 	}
+	return applied
+}
+
+// unconfirmed returns the changes that a program has seen succeed, and that no rank confirms.
+func (r *Resumption) unconfirmed() (changes []mountstate.Unconfirmed) {
+	applied := r.applied()
 	for _, x := range r.state.Unconfirmed.All() {
 		changes = append(changes, *x)
 	}
@@ -136,14 +145,8 @@ func (r *Resumption) recordLostChange(o *op.Op, processes *author.Processes, cha
 	if named != nil {
 		where = path.Join(named.Path(), name)
 	}
-	x := loss.Entry{Path: where, Cause: errNotConfirmed, FailsSyncs: true}
-	if r.withheld[requestID{change.Rank, change.Tid}] {
-		x = loss.Entry{Path: where, Cause: errWithheld}
-	}
-	n := r.Replies.Lost(o, change, x)
-	if x.FailsSyncs {
-		r.Env.Losses.Stop(n, openForWriting(file), processes, nil)
-	}
+	n := r.Replies.Lost(o, change, loss.Entry{Path: where, Cause: errNotConfirmed, FailsSyncs: true})
+	r.Env.Losses.Stop(n, openForWriting(file), processes, nil)
 	if named != nil {
 		r.unnamed = append(r.unnamed, unnamedLoss{number: n, in: named, name: name})
 	}

@@ -1,6 +1,9 @@
 package takeover
 
 import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
@@ -65,21 +68,30 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 			in.Mapping.RestoreWithoutBases()
 		}
 	}
-	unflushed := map[*inode.Inode]uint64{}
+	sizes := map[*inode.Inode]uint64{}
 	for _, s := range r.Sessions.All() {
-		if !r.of(s).known() {
-			continue
-		}
-		for _, ino := range r.of(s).reply.Kept {
-			in := r.Inodes.Get(ino)
+		for _, grant := range r.keptBy(s) {
+			in := r.Inodes.Get(grant.Ino)
+			if !r.keepsPages(in, grant.Cap.Pending) {
+				continue
+			}
 			in.Kernel.PagesKept(in.Mapping.Bases.Clock() > 0)
 			in.Mapping.NoteBaseless()
-			if in.Saved.Dirty {
-				unflushed[in] = in.Attr.Size
+			if in.Saved.Dirty && !in.Saved.Unsynced {
+				sizes[in] = in.Attr.Size
 			}
 		}
 	}
-	return unflushed
+	return sizes
+}
+
+// keepsPages reports whether the caps that a rank has kept let pages be written back whole. It keeps those of a
+// file with unflushed changes even if other hosts write that file too.
+func (r *Resumption) keepsPages(in *inode.Inode, kept caps.Bits) bool {
+	if !slices.Contains(r.mapped, in.Ino) {
+		return false
+	}
+	return !in.Saved.Unsynced || r.unflushed[in.Ino].survives() && kept.Has(caps.FileBuffer)
 }
 
 // restoreHolders leaves out the files that were closed under a version that knows no holders.

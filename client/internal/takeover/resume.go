@@ -28,8 +28,8 @@ type Resumption struct {
 	ranks        map[*session.Session]*resumedRank
 	inFlight     []*mountstate.Progress
 	inherited    []mountstate.Message
-	withheld     map[requestID]bool // of inherited
 	open, mapped []wire.Ino
+	unflushed    map[wire.Ino]*unflushedFile
 	unnamed      []unnamedLoss
 }
 
@@ -54,6 +54,7 @@ func (m *Mount) Resume(state *mountstate.State) *Resumption {
 		}
 	}
 	r.restoreInodes()
+	r.findUnflushed()
 	return r
 }
 
@@ -70,14 +71,11 @@ func (r *Resumption) Connect(ctx context.Context, inFlight []*mountstate.Progres
 	}
 	r.inFlight = inFlight
 	r.inherited = inherited
-	if r.hasLostData() {
-		r.withheld = deletionsToWithhold(inherited)
-	}
 	for in := range r.Inodes.All {
 		if in.Used() {
 			r.open = append(r.open, in.Ino)
 		}
-		if r.lacksBases(in) && in.Saved.Current && !in.Saved.Unsynced {
+		if r.lacksBases(in) && in.Saved.Current && (!in.Saved.Unsynced || r.unflushed[in.Ino] != nil) {
 			r.mapped = append(r.mapped, in.Ino)
 		}
 	}
@@ -131,6 +129,7 @@ func (r *Resumption) Ask(s *session.Session) {
 	m := &wire.SessionResume{Instance: r.Sessions.Instance, Attempt: r.attempt(s), Host: r.Sessions.Host,
 		Features: session.Features | r.Sessions.Optional, Clean: r.state.Clean, Open: r.open, Mapped: r.mapped}
 	m.DropsChanges = s.Speaks(wire.Level7) && !r.state.Clean && !r.state.KeepsMessages()
+	r.askForCaps(s, m)
 	m.InFlight = r.sendInherited(s)
 	for _, p := range r.inFlight {
 		if p.Rank == s.Rank && (p.Stage == mountstate.Sent || p.Stage == mountstate.Locking) {
@@ -162,12 +161,16 @@ func (r *Resumption) Finish(ctx context.Context) error {
 		return r.state.Sessions[s.Rank] == mountstate.SessionOpen && !r.of(s).known()
 	})
 	r.settleRequests()
-	unflushed := r.restoreMappings()
+	if !evicted {
+		r.settleUnflushed()
+	}
+	sizes := r.restoreMappings()
 	if err := r.recordLosses(o, evicted); err != nil {
 		return err
 	}
 	r.state.Clean, r.Env.State, r.Sessions.Resumer = false, r.state, nil
 	r.restoreHolders()
+	restored := r.restoreUnflushed()
 	if unlocks := r.restoreLocks(); evicted {
 		r.Env.Log.Error().Stringer("instance", r.Sessions.Instance).
 			Msg("the session cannot be resumed: the mount goes on without its file locks")
@@ -176,11 +179,15 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	} else {
 		r.continueSessions(o, unlocks)
 	}
+	for _, in := range restored {
+		r.Files.Data.Flush(in)
+		r.Caps.Update(in)
+	}
 	for n, in := range r.Locks.StopIndexers(o) {
 		r.unnamed = append(r.unnamed, unnamedLoss{number: n, in: in})
 	}
 	for in := range r.Inodes.All {
-		if size, ok := unflushed[in]; ok && in.Cap.Implemented().Has(caps.FileWr) {
+		if size, ok := sizes[in]; ok && in.Cap.Implemented().Has(caps.FileWr) {
 			in.Wrote(extent.At(size, 0))
 		}
 		in.Save()
@@ -190,9 +197,15 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	return r.state.Pages.Clear()
 }
 
+// closeSessions first resumes them once more without any file. A rank has not recovered the sizes of the files
+// whose caps it has kept, and would not do so at a close.
 func (r *Resumption) closeSessions() (closing []*session.Session) {
 	for _, s := range r.Sessions.All() {
 		if r.of(s).known() {
+			if len(r.of(s).reply.Kept) > 0 {
+				s.Send(&wire.SessionResume{Instance: r.Sessions.Instance, Host: r.Sessions.Host,
+					Features: session.Features | r.Sessions.Optional, Clean: r.state.Clean})
+			}
 			s.Send(&wire.SessionClose{})
 			s.Flush()
 			closing = append(closing, s)
@@ -221,6 +234,9 @@ func (r *Resumption) End(ctx context.Context) (err error) {
 // settleRequests decides the outcome of the changes that the predecessor had sent.
 func (r *Resumption) settleRequests() {
 	for _, p := range r.inFlight {
+		if p.Stage == mountstate.Appending {
+			p.Stage = r.stageOfAppend(p)
+		}
 		if p.Stage != mountstate.Sent {
 			continue
 		}
@@ -235,6 +251,14 @@ func (r *Resumption) settleRequests() {
 		}
 		p.Stage = stage
 	}
+}
+
+// stageOfAppend decides on a buffered append, which the saved size has either accepted whole or not at all.
+func (r *Resumption) stageOfAppend(p *mountstate.Progress) mountstate.Stage {
+	if in := r.Inodes.Get(p.Ino); in != nil && in.Attr.Size >= uint64(p.Tid) {
+		return mountstate.Written
+	}
+	return mountstate.Repeatable
 }
 
 func (r *Resumption) continueSessions(o *op.Op, unlocks []*mountstate.Lock) {

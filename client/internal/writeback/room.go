@@ -85,9 +85,10 @@ func (w *Writer) Cancel(room Room) { w.Budget.Cancel(room.need) }
 
 // Accept buffers a write, and changes size and times.
 func (w *Writer) Accept(in *inode.Inode, data []byte, off uint64, room Room) {
-	w.Put(in, data, off)
+	w.mirror(in, data, off)
+	in.Wrote(extent.At(off, len(data))) // no data leaves before a successor would count the write as accepted
+	w.put(in, data, off, w.launch)
 	w.Cancel(room)
-	in.Wrote(extent.At(off, len(data)))
 }
 
 // MustPrecede reports whether a write of r that is not buffered has to wait: for the file's creation,

@@ -26,15 +26,20 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
 	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // refusalPatience is how long a refused flight may keep somebody waiting; below any revoke_deadline.
 const refusalPatience = int64(time.Second)
+
+// trimPeriod is how long the mount must buffer nothing before the memory for copies of buffers is freed.
+const trimPeriod = int64(5 * time.Second)
 
 // Writer has the buffers of one client.
 type Writer struct {
@@ -52,6 +57,8 @@ type Writer struct {
 	// full: an OSD has refused data for lack of space. Until a write succeeds none is buffered, so
 	// that write() reports it.
 	full atomic.Bool
+
+	trimmedAt int64 // by Tick
 
 	queued  atomic.Bool
 	mu      lock.Leaf
@@ -79,12 +86,40 @@ func (w *Writer) MayBuffer(in *inode.Inode) bool {
 
 // Put buffers an admitted write.
 func (w *Writer) Put(in *inode.Inode, data []byte, off uint64) {
+	w.mirror(in, data, off)
+	w.put(in, data, off, w.launch)
+}
+
+// mirror is the first half of Put, after which a successor process would find the data.
+func (w *Writer) mirror(in *inode.Inode, data []byte, off uint64) {
 	if in.Buffer == nil {
-		in.Buffer = buffer.New(&w.Budget, w.Store.Granter, in.Ino, in.Layout)
-		w.Files.Add(in)
+		w.newBuffer(in, w.Env.State.OpenBuffer(in.Ino))
 	}
+	in.Buffer.Mirror(data, off)
+}
+
+// put is the second half. It calls ripe for each object that should leave now.
+func (w *Writer) put(in *inode.Inode, data []byte, off uint64, ripe func(*inode.Inode, *buffer.Object)) {
 	w.outdate(in, extent.At(off, len(data)))
-	in.Buffer.Put(data, off, w.Env.Now, func(ob *buffer.Object) { w.launch(in, ob) })
+	in.Buffer.Put(data, off, w.Env.Now, func(ob *buffer.Object) { ripe(in, ob) })
+}
+
+func (w *Writer) newBuffer(in *inode.Inode, mirror *mountstate.FileBuffer) {
+	in.Buffer = buffer.New(&w.Budget, w.Store.Granter, in.Ino, in.Layout)
+	in.Buffer.MirrorIn(mirror)
+	w.Files.Add(in)
+}
+
+// Inherit buffers what a crashed process has left of a file, and sends nothing. left may be nil.
+func (w *Writer) Inherit(in *inode.Inode, left *mountstate.FileBuffer) {
+	if left.Empty() {
+		left.Close()
+		return
+	}
+	w.newBuffer(in, left)
+	for off, data := range left.Extents() {
+		w.put(in, data, off, func(*inode.Inode, *buffer.Object) {})
+	}
 }
 
 // outdate tells the caches of a write.
@@ -208,18 +243,18 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 	if dropped {
 		return
 	}
-	n, again := in.Buffer.Land(f.Flight)
 	if err == nil {
 		w.StoredAt.Store(w.Env.Now())
 		w.Env.Reached.Note(f.by, f.at)
 		in.Cap.NoteProgress()
 	} else {
-		in.LoseWrites(uint64(n), err, in.WritersSince(0)...)
+		in.LoseWrites(loss.Entry{Bytes: uint64(f.Bytes), Cause: err, By: in.WritersSince(0), Guards: true})
 		if err == syscall.ENOSPC {
 			w.full.Store(true)
 		}
 	}
-	if again != nil {
+	// A loss is recorded by now, so a successor finds either the record or the data.
+	if _, again := in.Buffer.Land(f.Flight); again != nil {
 		w.launch(in, again)
 	}
 	in.Changed.Wake()
@@ -264,7 +299,7 @@ func (w *Writer) emptied(in *inode.Inode) {
 		in.Use.Turn.End()
 		w.Caps.Relinquish(in, caps.FileMask)
 	case in.Dirty.Unsent() && w.Env.Now()-in.Dirty.Since() >= w.Caps.DirtyExpire/2:
-		in.At.SendUpdate(w.Caps.NewUpdate(in), false)
+		w.Caps.UpdateSoon(in)
 	}
 }
 
@@ -280,8 +315,8 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	}
 	data := make([]byte, in.Attr.Size)
 	parts.CopyTo(data)
-	in.Buffer.Drop()
-	defer w.dropped(in) // last: a rename that finds no buffered file must follow the update
+	defer w.dropped(in)    // last: a rename that finds no buffered file must follow the update
+	defer in.Buffer.Drop() // a successor needs the buffer's copy until the update is in the mount's state
 	in.Buffer = nil
 	in.Inline.BeginSend()
 	w.Caps.GiveUp(in, capstate.WriteBits)
@@ -431,6 +466,12 @@ func (w *Writer) Discard(in *inode.Inode) bool {
 
 // Tick begins the flushes that are due.
 func (w *Writer) Tick(o *op.Op, now int64) {
+	if state := w.Env.State; state != nil && now-w.trimmedAt >= trimPeriod {
+		w.trimmedAt = now
+		if err := state.Buffers.Trim(); err != nil {
+			w.Env.Log.Warn().Err(err).Msg("free the copies of buffers")
+		}
+	}
 	if refused := w.take(&w.refused); refused != nil {
 		w.queue(&w.outbox, refused...)
 	}

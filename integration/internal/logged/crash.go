@@ -47,6 +47,11 @@ func crash(t *trial, withRank bool) {
 		t.reporter = model.Rank
 	}
 	t.each(scribblers, (*scribbler).finish)
+	if t.guest.Restarts() && !withRank {
+		if lost := t.guest.Losses(); len(lost) > 0 {
+			t.must(fmt.Errorf("a crash of the process alone has cost %+v", lost))
+		}
+	}
 }
 
 // startScribblers starts one for each style of sync, as different users. One of them is root.

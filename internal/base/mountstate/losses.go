@@ -46,6 +46,9 @@ type Loss struct {
 
 	// Untold has the sessions that were running when that of the author ended, and whose sync has yet to fail.
 	Untold SessionSet
+
+	// Guards says that the file lacks buffered writes, and cannot be updated in place until an fsync has failed.
+	Guards bool
 }
 
 // SessionSet has one bit for all sessions whose numbers leave the same remainder.

@@ -26,7 +26,7 @@ type Message struct {
 // Saved names the pieces of one Message.
 type Saved []*Piece
 
-// Keep says whether this process is to keep its messages here.
+// Keep says whether this process is to keep its messages here, and with them its Buffers and Unflushed.
 func (t *Messages) Keep(on bool) { t.kept = on }
 
 // KeepsMessages reports whether this process keeps its messages. s may be nil.

@@ -93,6 +93,7 @@ const (
 	Written                 // the data of a write was accepted
 	Storing                 // it is on its way to the OSDs, where other hosts may read and overwrite it
 	Deleting                // the snapshot of Ino whose id is Tid
+	Appending               // to the buffer of Ino; the write was accepted if the saved size has reached Tid
 )
 
 // Inode is an inode that the kernel knows or knew, with its last known attributes.

@@ -33,6 +33,8 @@ const (
 	lossesAt      = piecesAt + 4
 	writersAt     = lossesAt + 4
 	unconfirmedAt = writersAt + 4
+	unflushedAt   = unconfirmedAt + 4
+	blocksAt      = unflushedAt + 4
 	// The file is sparse. After the header's, it has one region for each table.
 	regions     = 7
 	regionBytes = 1 << 40
@@ -46,6 +48,9 @@ const (
 	lossesStart      = regionBytes / 16
 	writersStart     = regionBytes / 32
 	unconfirmedStart = regionBytes / 64
+	unflushedStart   = regionBytes / 128
+	// The blocks of buffered data need the most room, and take the upper half of the holders'.
+	blocksStart = regionBytes / 4 * 3
 )
 
 // State is the state of one mount.
@@ -69,6 +74,8 @@ type State struct {
 	Losses       Table[Loss]
 	Writers      Table[Writer]
 	Unconfirmed  Table[Unconfirmed]
+	Unflushed    Table[Unflushed]
+	Buffers      Buffers
 
 	header []byte
 	fd     int
@@ -144,6 +151,8 @@ func (s *State) Load() {
 	s.Losses.load(s.regionAt(lossesStart, lossesAt))
 	s.Writers.load(s.regionAt(writersStart, writersAt))
 	s.Unconfirmed.load(s.regionAt(unconfirmedStart, unconfirmedAt))
+	s.Unflushed.load(s.regionAt(unflushedStart, unflushedAt))
+	s.Buffers.blocks.load(s.regionAt(blocksStart, blocksAt))
 }
 
 // FD returns the descriptor to pass to a successor.

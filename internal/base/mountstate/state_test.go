@@ -112,6 +112,9 @@ func TestLayoutIsFrozen(t *testing.T) {
 	if sizes != [...]uintptr{1096, 24, 312} {
 		t.Errorf("the records of losses, writers and unconfirmed requests have %d bytes: raise Version", sizes)
 	}
+	if attrs, block := reflect.TypeFor[Unflushed]().Size(), reflect.TypeFor[Block]().Size(); attrs != 64 || block != 4624 {
+		t.Errorf("the records of unflushed attributes and blocks have %d and %d bytes: raise Version", attrs, block)
+	}
 	digests := map[int]string{1: "b54bc68577dd2e1d"}
 	if got := fmt.Sprintf("%.8x", sha256.Sum256([]byte(layout))); got != digests[Version] {
 		t.Errorf("the layout has digest %s: raise Version, and convert the released ones in Load", got)

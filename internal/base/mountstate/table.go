@@ -48,6 +48,14 @@ func (t *Table[T]) Add(record T) *T {
 	return &c.record
 }
 
+// addInPlace is Add for a large record. fill gets the cell as its last user has left it.
+func (t *Table[T]) addInPlace(fill func(*T)) *T {
+	c := t.take()
+	fill(&c.record)
+	c.used.Store(1)
+	return &c.record
+}
+
 func (t *Table[T]) take() (c *cell[T]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

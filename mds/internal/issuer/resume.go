@@ -10,19 +10,21 @@ import (
 )
 
 // Resume reduces the caps of s to what its next process needs: a pin on each open file, and all caps
-// on a mapped file that no other client can have changed. It calls announce with the latter, and
-// then sends the caps.
+// on a file whose changes it has inherited, or on a mapped file that no other client can have changed. It
+// calls announce with the files that keep all caps, and then sends the caps.
 func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(kept []wire.Ino)) {
 	for s.Leases.Len() > 0 {
 		c.Leases.Drop(s.Leases.First())
 	}
 	c.Publication.resume(s, m.Open)
-	open, mapped := sessions.SetOf(m.Open), sessions.SetOf(m.Mapped)
+	open, mapped, unflushed := sessions.SetOf(m.Open), sessions.SetOf(m.Mapped), sessions.SetOf(m.Unflushed)
 	var kept []wire.Ino
 	var pinned []*cache.Inode
 	for in, rec := range c.Of(s) {
 		alone := rec.Issued.Has(caps.FileBuffer) || rec.Issued.Has(caps.FileCache) && in.Caps.Len() == 1
-		if mapped[in.Ino()] && alone && c.delayed[holding{s, in.Ino()}] == nil {
+		writes := in.IsReg() && rec.Issued&(caps.FileWr|caps.FileBuffer|caps.FileExcl) != 0
+		needed := mapped[in.Ino()] && alone || unflushed[in.Ino()] && writes
+		if needed && c.delayed[holding{s, in.Ino()}] == nil {
 			kept = append(kept, in.Ino())
 			continue
 		}
@@ -52,7 +54,7 @@ func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(
 
 // Shed drops, in jobs, the leases and caps that Resume would drop.
 func (c *Caps) Shed(s *sessions.Session, m *wire.SessionResume) {
-	needed := sessions.SetOf(slices.Concat(m.Open, m.Mapped))
+	needed := sessions.SetOf(slices.Concat(m.Open, m.Mapped, m.Unflushed))
 	c.dropLeases(s)
 	c.each(s, func(in *cache.Inode, rec *caps.Record) {
 		if !needed[in.Ino()] {

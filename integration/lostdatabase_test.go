@@ -1,0 +1,95 @@
+package integration
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// sqliteServer keeps the database db open, and runs the statements of each line.
+const sqliteServer = `
+import os, sqlite3, sys
+db = sqlite3.connect("db", isolation_level=None)
+for line in sys.stdin:
+    try:
+        for statement in line[2:line.index("; }")].split(";"):
+            if statement.strip() == "exec":  # that closes db-shm in the child, which writes the mapping back
+                os.system("true")
+            elif statement.strip() == "sync":
+                os.system("sync -f .")
+            elif statement.strip() == "note":
+                open("../note", "a").write("unsynced")
+            elif statement == "close":
+                db.close()
+            else:
+                print(db.execute(statement).fetchall())
+        print("ok")
+    except sqlite3.Error as e:
+        print(e)
+    print(end="\0", flush=True)
+`
+
+const insertRow = "insert into t values (randomblob(3000))"
+
+// startDatabase makes one with a row, in a new directory.
+func startDatabase(t *testing.T, s survivor, dir string) func(line, want string) {
+	harness.Need(t, "sqlite3")
+	sh(t, s.mnt, `mkdir "$1"`, dir)
+	server := startInterpreter(t, s.mnt+"/"+dir, "setsid", "python3", "-c", sqliteServer)
+	server("pragma journal_mode=wal; create table t(v); "+insertRow, "ok")
+	s.Must("sync", s.mnt)
+	return server
+}
+
+func expectRows(t *testing.T, path, want string) {
+	t.Helper()
+	const check = "select count(*) from t where length(v) = 3000; pragma integrity_check"
+	if got := sh(t, "/", `sqlite3 "$1" "$2"`, path, check); got != want+"\nok\n" {
+		t.Errorf("the database has %q, want %s rows", got, want)
+	}
+}
+
+func TestADatabaseDoesNotNoticeACrashOfItsMount(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{c, c.Mount("-o", "restart", "--dirty-expire", "1m"), c.Mount()}
+	server := startDatabase(t, s, "d")
+	for _, beforeCrash := range []string{
+		"pragma wal_checkpoint(truncate); sync; " + insertRow + "; exec",
+		"pragma synchronous=full; " + insertRow + "; exec",
+		"pragma synchronous=normal; " + insertRow,
+		"pragma synchronous=off; " + insertRow + "; pragma wal_checkpoint",
+	} {
+		server(beforeCrash, "ok")
+		s.crash(t)
+		server(insertRow, "ok")
+	}
+	server("close", "ok")
+	c.Must("sync", s.mnt)
+	expectRows(t, s.other+"/d/db", "9")
+}
+
+// SQLite trusts the index in db-shm for as long as any process has that file locked. Here the program keeps its
+// locks through an eviction, and loses the end of its log because of a conflict in another file.
+func TestADatabaseLosesItsLocksWithItsData(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
+	s := survivor{c, c.Mount("-o", "restart", "--dirty-expire", "1m"), c.Mount()}
+	sh(t, s.mnt, "seq 9999 >note")
+	server, bystander := startDatabase(t, s, "changed"), startDatabase(t, s, "untouched")
+	server("pragma synchronous=normal; note; "+insertRow, "ok")
+
+	pid := s.process(t).PID
+	stopProcess(t, pid)
+	sh(t, s.other, "echo theirs >note")
+	must(t, syscall.Kill(pid, syscall.SIGCONT))
+	saysEventually(t, c, []string{"locks", "/changed/db-shm"}, "lost", s.mnt)
+	for _, next := range []func(*testing.T){func(*testing.T) {}, s.takeOver} {
+		next(t)
+		server("pragma wal_checkpoint", "(1, -1, -1)") // it gets no lock
+		bystander(insertRow, "ok")
+	}
+	sh(t, s.mnt, `! sqlite3 changed/db "insert into t values (1)"`)
+	server("close", "ok")
+	expectRows(t, s.mnt+"/changed/db", "1")
+	c.Must("lost", "--accept", s.mnt)
+}
