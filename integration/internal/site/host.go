@@ -135,7 +135,11 @@ func (c *Client) Mountpoint() string { return filepath.Join(c.Dir, "mnt") }
 // Mount starts the mount process, and waits for the mount. With _netdev, that outlasts an election.
 func (c *Client) Mount() {
 	pid := c.Must(c.program + " mount --foreground $PWD/mnt -o _netdev " + c.flags + " &")
-	AwaitSuccess(c.t, c.Node, mounted+" || ! kill -0 "+pid)
+	ready := mounted
+	if strings.Contains(c.flags, ",cache_root_acl") { // the first mount has no files, and a second one replaces it
+		ready = `grep -q " /root $PWD/mnt " /proc/self/mountinfo`
+	}
+	AwaitSuccess(c.t, c.Node, ready+" || ! kill -0 "+pid)
 	if err := Shell(c.Node, mounted); err != nil {
 		c.t.Fatalf("the mount process of %s has ended: %v", c.Name, err)
 	}
