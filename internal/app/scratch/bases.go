@@ -22,16 +22,10 @@ func pathsOf(tree, absolute, fromRoot string) treePaths {
 	return paths
 }
 
-// otherBases lists the further paths of the tree that a pattern may begin with. A full path may count from the root
-// of the file system, and a relative one from any directory above the tree.
+// otherBases lists the further paths of the tree that a relative pattern may begin with. It may count from any
+// directory above the tree.
 func (t treePaths) otherBases(pattern string) (tops []string) {
 	first, _, _ := strings.Cut(pattern, "/")
-	if first == "" {
-		if t.fromRoot == "" || t.fromRoot == "/" || t.fromRoot == t.absolute {
-			return nil
-		}
-		return []string{t.fromRoot}
-	}
 	for _, path := range []string{t.absolute, t.resolved, t.fromRoot} {
 		names := components(path)
 		for i, name := range names {
@@ -44,7 +38,7 @@ func (t treePaths) otherBases(pattern string) (tops []string) {
 	return tops
 }
 
-// addOtherBases adds a pattern of several names for each of those. It passes over a base from which only wildcards
+// addOtherBases adds a relative pattern of several names for each of those. It passes over a base from which only wildcards
 // are left: data/* is not meant to keep all that is in /data.
 func (t treePaths) addOtherBases(rule *exclude.Rule, pattern string) (coversTree bool, _ error) {
 	names := components(pattern)
@@ -64,32 +58,41 @@ func (t treePaths) addOtherBases(rule *exclude.Rule, pattern string) (coversTree
 // addTo adds a pattern as rsync reads it, and as a path that leads into the tree.
 func (t treePaths) addTo(rule *exclude.Rule, pattern string) (coversTree bool, _ error) {
 	bare := exclude.Bare(pattern)
-	top := t.given
+	tops := []string{t.given}
 	if filepath.IsAbs(bare) {
-		top = t.absolute
+		tops = []string{t.absolute}
+		if t.fromRoot != "" && t.fromRoot != "/" && t.fromRoot != t.absolute {
+			tops = append(tops, t.fromRoot)
+		}
 	}
 	// The tree's own path is compared as it stands, since it may contain wildcards or "..".
-	if strings.TrimSuffix(bare, "/") == top {
-		return true, nil
-	}
-	if below, inTree := strings.CutPrefix(bare, top+"/"); inTree {
-		if err := rule.Add("/" + below); err != nil || strings.HasPrefix(bare, "../") {
-			return false, err
+	for _, top := range tops {
+		if strings.TrimSuffix(bare, "/") == top {
+			return true, nil
+		}
+		if below, inTree := strings.CutPrefix(bare, top+"/"); inTree {
+			if err := rule.Add("/" + below); err != nil || strings.HasPrefix(bare, "../") {
+				return false, err
+			}
 		}
 	}
 	if err := rule.Add(pattern); err != nil {
 		return false, err
 	}
-	if covers, err := t.addOtherBases(rule, bare); covers || err != nil {
-		return covers, err
+	if !filepath.IsAbs(bare) {
+		if covers, err := t.addOtherBases(rule, bare); covers || err != nil {
+			return covers, err
+		}
 	}
-	if strings.Trim(bare, "/*") == "" || filepath.IsAbs(bare) != filepath.IsAbs(top) || top == "." {
+	if strings.Trim(bare, "/*") == "" || filepath.IsAbs(bare) != filepath.IsAbs(tops[0]) || tops[0] == "." {
 		return false, nil // it is no path: /*/ stands for the directories at the top
 	}
-	if covers, err := rule.AddPath(bare, top); covers || err != nil || !filepath.IsAbs(bare) {
-		return covers, err
+	for _, top := range tops {
+		if covers, err := rule.AddPath(bare, top); covers || err != nil || !filepath.IsAbs(bare) {
+			return covers, err
+		}
 	}
-	if resolved := t.resolve(bare); resolved != bare || t.resolved != top {
+	if resolved := t.resolve(bare); resolved != bare || t.resolved != t.absolute {
 		return rule.AddPath(resolved, t.resolved)
 	}
 	return false, nil

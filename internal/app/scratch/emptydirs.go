@@ -101,7 +101,7 @@ func (p *Purge) finishDir(ctx context.Context, d *directory) {
 func (p *Purge) mayBelongToUser(d *directory) bool {
 	isRepository := false
 	err := p.session.Do("purge", func(c *vfs.Call) error {
-		head, err := entryAt(c, d.Ino, []string{"HEAD"})
+		head, _, err := entryAt(c, d.Ino, []string{"HEAD"})
 		isRepository = head.Exists
 		return err
 	})

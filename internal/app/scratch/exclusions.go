@@ -28,9 +28,10 @@ type Exemptions struct {
 	whole  string // a pattern that covers the whole tree
 
 	// These are for checkExemptions.
-	paths      treePaths
-	readings   [][]string // of each exclusion
-	emptyFiles []string   // as a failed export leaves them
+	paths       treePaths
+	readings    [][]string // of each exclusion
+	emptyFiles  []string   // as a failed export leaves them
+	unreadFiles []string   // patterns of the command line that also name a file of this host, other than a list
 
 	// These are for the notice of a purge.
 	top      string
@@ -59,6 +60,9 @@ func readExclusions(paths treePaths, patterns, files []string) (e Exemptions, _ 
 		if err := e.add(paths, &exclude.Rule{Text: pattern}, []string{pattern}); err != nil {
 			return e, err
 		}
+		if isUnreadFile(pattern, files) {
+			e.unreadFiles = append(e.unreadFiles, pattern)
+		}
 	}
 	for _, file := range files {
 		if err := e.addFile(paths, file); err != nil {
@@ -66,6 +70,15 @@ func readExclusions(paths treePaths, patterns, files []string) (e Exemptions, _ 
 		}
 	}
 	return e, nil
+}
+
+func isUnreadFile(pattern string, lists []string) bool {
+	info, err := os.Stat(pattern)
+	return err == nil && info.Mode().IsRegular() && info.Size() <= maxExclusionsMiB<<20 &&
+		!slices.ContainsFunc(lists, func(list string) bool {
+			other, err := os.Stat(list)
+			return err == nil && os.SameFile(info, other)
+		})
 }
 
 func (e *Exemptions) addFile(paths treePaths, file string) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 func TestExemptionHoldsWhereverThePurgeBegins(t *testing.T) {
@@ -78,8 +79,9 @@ func TestExemptionWithoutAMatchIsReported(t *testing.T) {
 }
 
 func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
-	s := newScene(t, files{"tree/ann/envs/f": "1", "other/f": "2"})
-	treetest.Must(t, os.Symlink("ann/envs", s.dir+"/tree/link"))
+	s := newScene(t, files{"tree/ann/envs/f": "1", "other/f": "2", "tree/bea/envs/f": "", "tree/run #2/f": ""})
+	treetest.Must(t, os.Symlink("ann/envs", s.dir+"/tree/link"), os.Symlink("/nodes"+s.clusterPath("tree/ann"), s.dir+"/tree/full"),
+		os.Symlink("/no/such/place", s.dir+"/tree/away"), os.Symlink("link", s.dir+"/tree/chain"))
 	clustertest.Remount(t) // with no cut-off, the runs that are accepted delete nothing
 	tree, err := OnMount(s.dir + "/tree")
 	treetest.Must(t, err)
@@ -100,6 +102,23 @@ func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
 		"/link/f":                       "without following links",
 		"/link":                         `exclude "/ann/envs" too`,
 		"ROOT/tree/link/*":              "symbolic link",
+
+		"/ann/gone # [RT 4711]":                    `there is no "/ann/gone"`,
+		"ROOT/tree/gone #*needed?":                 "matches nothing",
+		"/link # why?":                             "symbolic link",
+		"ROOT/tree/run #2\nROOT/tree/run #[0-9]/f": "",
+		"/full":                `/tree/ann" too`,
+		"/full\nROOT/tree/ann": "",
+		"/link\n/link/f\nenvs": "",
+		"/chain\n/link\n/away\nMOUNT/tree/ann/envs/": "",
+		"ROOT/other/gone\nMOUNT/other/gone/*":        "",
+		"ROOT/otherROOT/tree/ann":                    "matches nothing",
+		"/*/envs,ROOT/tree/bea":                      "several paths",
+		"*.keep /bea/envs":                           "several paths",
+		"ROOT/tree/{ann,bae}/envs":                   `did you mean "bea"`,
+		"ROOT/tree/{ann,zoe}/{envs,src}":             "",
+		"/anns":                                      `did you mean "ann"`,
+		"/anns\n/ann\n/bea2":                         "",
 	} {
 		lines = strings.NewReplacer("MOUNT/", s.dir+"/", "ROOT/", s.clusterPath("")).Replace(lines)
 		treetest.Must(t, os.WriteFile(list, []byte(lines), 0o600))
@@ -111,6 +130,61 @@ func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
 			t.Errorf("%q: %v, want %q", lines, err, refusal)
 		}
 	}
+}
+
+// A mount's path to the tree must not change what a path from the root of the file system keeps.
+func TestPathFromTheRootHoldsOnAMount(t *testing.T) {
+	for pattern, tree := range map[string]string{
+		"/home":              "/home/ann",
+		"/scratch/ann/*":     "/scratch/ann",
+		"/scratch/ann/***":   "/scratch/ann",
+		"/scratch/*/envs/**": "/scratch/bob/envs",
+		"/*/eve":             "/scratch/eve",
+	} {
+		e, err := readExclusions(pathsOf("/mnt/a"+tree, "/mnt/a"+tree, tree), []string{pattern}, nil)
+		treetest.Must(t, err)
+		if e.whole == "" && !e.rules.Has("f", false, filepath.Clean) {
+			t.Errorf("%q does not keep %s/f", pattern, tree)
+		}
+	}
+}
+
+func TestKeyWithAPathSharesAList(t *testing.T) {
+	s := newScene(t, files{"tree/keep/f": "1", "tree/ann/f": "2", "other/keep/f": "3"})
+	clustertest.Remount(t)
+	s.env = clustertest.ClientKey(t, wire.Identity{Path: s.clusterPath("tree")})
+	for pattern, refusal := range map[string]string{
+		s.clusterPath("other/keep"):           "",
+		s.clusterPath("tree/gone"):            "matches nothing",
+		s.clusterPath("tere/ann"):             "matches nothing",
+		"/lustre" + s.clusterPath("tree/ann"): "matches nothing",
+		"/ann/gone":                           "matches nothing",
+	} {
+		s.purge = Purge{Apply: true, Jobs: 1, Since: time.Unix(1, 0)}
+		var err error
+		s.purge.Exclude, err = DirectExclusions(s.clusterPath("tree"), []string{pattern}, nil)
+		treetest.Must(t, err)
+		err = s.run(t.Context())
+		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%q: %v, want %q", pattern, err, refusal)
+		}
+	}
+}
+
+func TestListThatIsGivenAsAPatternStopsThePurge(t *testing.T) {
+	s := newScene(t, files{"tree/proj/f": "1"})
+	s.cutOff()
+	t.Chdir(t.TempDir())
+	treetest.Must(t, os.WriteFile("keep.list", []byte("# RT 1\n"+s.clusterPath("tree/proj\n")), 0o600),
+		os.WriteFile("f", []byte("/usr/bin/make\n"), 0o600))
+	var err error
+	s.purge.Exclude, err = DirectExclusions(s.clusterPath("tree"), []string{"keep.list"}, nil)
+	treetest.Must(t, err)
+	errtest.Contains(t, s.run(t.Context()), "write --exclude-from")
+
+	s.purge = Purge{Apply: true, Jobs: 1, Since: time.Unix(1, 0)}
+	s.purge.Exclude, err = DirectExclusions(s.clusterPath("tree"), []string{"keep.list", "f"}, []string{"keep.list"})
+	treetest.Must(t, err, s.run(t.Context()))
 }
 
 func TestReadOnlyVolumeStaysUnlessItIsIncluded(t *testing.T) {

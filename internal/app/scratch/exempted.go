@@ -3,13 +3,17 @@ package scratch
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,16 +23,31 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 	if e.whole != "" {
 		return nil
 	}
-	var refusal error
+	paths := exclude.Paths{
+		Find:  func(name string) (exclude.Entry, error) { return s.findExempt(top, name) },
+		Names: func(dir string) ([]string, error) { return s.listExempt(top, dir) },
+		Warn:  func(warning string) { s.warn(warning) },
+		Rules: e.rules,
+		Top:   e.paths.fromRoot,
+		Bases: fmt.Sprintf("the root of the file system or from %q", s.top),
+	}
+	refusal := paths.Check(e.readings)
+	if _, void := errors.AsType[*exclude.Void](refusal); refusal != nil && !void {
+		return refusal
+	}
+	for _, file := range e.unreadFiles {
+		if isList, err := s.isListForTree(top, file); err != nil {
+			return fmt.Errorf("look for the exclusion %q: %w", file, err)
+		} else if isList {
+			refusal = fmt.Errorf("the exclusion %q is a file of this host that lists paths to keep, and is not read: "+
+				"write --exclude-from", file)
+		}
+	}
 	if len(e.emptyFiles) > 0 {
 		refusal = fmt.Errorf("the list %s is empty, and exempts nothing: fill it, or leave out --exclude-from", e.emptyFiles[0])
-	} else {
-		paths := exclude.Paths{Find: func(name string) (exclude.Entry, error) { return s.findExempt(top, name) },
-			Bases: fmt.Sprintf("the root of the file system or from %q", s.top)}
-		refusal = paths.Check(e.readings)
-		if _, void := errors.AsType[*exclude.Void](refusal); !void {
-			return refusal
-		}
+	}
+	if refusal == nil {
+		return nil
 	}
 	if isPreview := s.guard == nil; !isPreview {
 		return refusal
@@ -37,38 +56,131 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 	return nil
 }
 
-// findExempt tries the bases from which treePaths.addTo matches a full path.
+// isListForTree reports whether a local file has a path that leads into the tree, to something that is not exempt.
+// A pattern that names a file of the tree itself, as a full path or from its top, is meant for that file.
+func (s *sweep) isListForTree(top wire.Ino, file string) (bool, error) {
+	if e, err := s.findExempt(top, path.Clean("/"+file)); e.Exists || err != nil {
+		return false, err
+	}
+	text, err := smallfile.Read(file, maxExclusionsMiB)
+	if errors.Is(err, fs.ErrPermission) { // --exclude-from could not read it either
+		return false, nil
+	}
+	for line := range strings.Lines(string(text)) {
+		readings := readingsOf(line)
+		name := exclude.Bare(readings[len(readings)-1])
+		if wildcard := strings.IndexAny(name, `*?[{\`); wildcard >= 0 {
+			name = path.Dir(name[:wildcard])
+		}
+		if name = path.Clean(name); !path.IsAbs(name) || name == "/" || strings.Contains(name, "\x00") {
+			continue
+		}
+		e, err := s.findExempt(top, name)
+		if err != nil || e.Exists && e.Place != exclude.Elsewhere && !s.exclude.rules.Covers(e.Below, e.IsDir) {
+			return err == nil, err
+		}
+	}
+	return false, err
+}
+
+// A route is one way to read a full path: as the names below a directory.
+type route struct {
+	dir      wire.Ino
+	below    []string
+	fromRoot []string // the whole path in the file system
+}
+
+// routes tries the bases from which treePaths.addTo matches a full path.
+func (t treePaths) routes(c *vfs.Call, top wire.Ino, name string) (routes []route) {
+	names, resolved := components(name), components(t.resolve(name))
+	add := func(names []string, base string, dir wire.Ino, dirFromRoot string) {
+		if below, isBelow := cutNames(names, components(base)); isBelow {
+			routes = append(routes, route{dir, below, slices.Concat(components(dirFromRoot), below)})
+		}
+	}
+	add(names, t.absolute, top, t.fromRoot)
+	add(resolved, t.resolved, top, t.fromRoot)
+	if inside := t.inFileSystem(resolved); inside != nil {
+		add(inside, c.RootPath, c.Root().Ino, c.RootPath)
+	}
+	add(names, c.RootPath, c.Root().Ino, c.RootPath)
+	add(names, "/", top, t.fromRoot)
+	return routes
+}
+
+// findExempt prefers an entry of the tree to one elsewhere.
 func (s *sweep) findExempt(top wire.Ino, name string) (found exclude.Entry, _ error) {
 	t := s.exclude.paths
 	names, resolved := components(name), components(t.resolve(name))
-	if leadsTo(names, t.absolute) || leadsTo(resolved, t.resolved) {
-		return exclude.Entry{Exists: true, IsDir: true}, nil
+	for _, way := range []struct {
+		names []string
+		top   string
+	}{{names, t.absolute}, {resolved, t.resolved}, {names, t.fromRoot}} {
+		if rest, leadsToTop := cutNames(components(way.top), way.names); leadsToTop && len(rest) == 0 {
+			return exclude.Entry{Exists: true, IsDir: true}, nil
+		} else if leadsToTop {
+			found = exclude.Entry{Exists: true, IsDir: true, Place: exclude.AboveTree}
+		}
+	}
+	if found.Exists {
+		return found, nil
 	}
 	err := s.session.Do("walk", func(c *vfs.Call) error {
-		type base struct {
-			names []string
-			path  string
-			dir   wire.Ino
+		if t.isOutOfReach(c, name) {
+			found.Place = exclude.OutOfReach
 		}
-		for _, b := range []base{
-			{names, t.absolute, top},
-			{resolved, t.resolved, top},
-			{t.inFileSystem(resolved), c.RootPath, c.Root().Ino},
-			{names, c.RootPath, c.Root().Ino},
-			{names, "/", top},
-		} {
-			below, isBelow := cutNames(b.names, components(b.path))
-			if !isBelow || len(below) == 0 {
+		for _, r := range t.routes(c, top, name) {
+			e, _, err := entryAt(c, r.dir, r.below)
+			if err != nil {
+				return err
+			}
+			if !e.Exists {
 				continue
 			}
-			var err error
-			if found, err = entryAt(c, b.dir, below); found.Exists || err != nil {
+			found = e
+			if below, inTree := cutNames(r.fromRoot, components(t.fromRoot)); inTree {
+				found.Below = path.Join(below...)
+				return nil
+			}
+			found.Place = exclude.Elsewhere
+		}
+		return nil
+	})
+	return found, err
+}
+
+func (t treePaths) isOutOfReach(c *vfs.Call, name string) bool {
+	names := t.inFileSystem(components(t.resolve(name)))
+	if names == nil {
+		names = components(name)
+	}
+	_, inReach := cutNames(names, components(c.RootPath))
+	return !inReach && t.fromRoot != ""
+}
+
+// listExempt joins the listings of all routes. It adds the names on the way to the tree, which a key may not reach.
+func (s *sweep) listExempt(top wire.Ino, dir string) (names []string, _ error) {
+	t := s.exclude.paths
+	for _, way := range []string{t.absolute, t.resolved, t.fromRoot} {
+		if rest, _ := cutNames(components(way), components(dir)); len(rest) > 0 {
+			names = append(names, rest[0])
+		}
+	}
+	err := s.session.Do("walk", func(c *vfs.Call) error {
+		listed := map[wire.Ino]bool{}
+		for _, r := range t.routes(c, top, dir) {
+			e, ino, err := entryAt(c, r.dir, r.below)
+			if e.IsDir && !listed[ino] {
+				listed[ino] = true
+				err = c.EachEntry(ino, func(e client.DirEntry) { names = append(names, e.Name) })
+			}
+			if err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	return found, err
+	return names, err
 }
 
 // inFileSystem translates a path of this host, or returns nil if it is not on the mount of the tree.
@@ -85,12 +197,6 @@ func (t treePaths) inFileSystem(names []string) []string {
 	return slices.Concat(inside, below)
 }
 
-// leadsTo reports whether names are those of dir, or of a directory above it.
-func leadsTo(names []string, dir string) bool {
-	_, isAbove := cutNames(components(dir), names)
-	return isAbove
-}
-
 func cutNames(names, prefix []string) (rest []string, found bool) {
 	if len(names) < len(prefix) || !slices.Equal(names[:len(prefix)], prefix) {
 		return nil, false
@@ -98,28 +204,28 @@ func cutNames(names, prefix []string) (rest []string, found bool) {
 	return names[len(prefix):], true
 }
 
-func entryAt(c *vfs.Call, dir wire.Ino, names []string) (found exclude.Entry, _ error) {
-	for i, name := range names {
-		e, err := c.Client.Lookup(c.K, dir, name)
+func entryAt(c *vfs.Call, dir wire.Ino, names []string) (found exclude.Entry, ino wire.Ino, _ error) {
+	ino = dir
+	kind := uint32(syscall.S_IFDIR)
+	for _, name := range names {
+		if kind != syscall.S_IFDIR {
+			return found, 0, nil
+		}
+		e, err := c.Client.Lookup(c.K, ino, name)
 		c.Hold(e)
 		if inowalk.Gone(err) || errors.Is(err, syscall.ENAMETOOLONG) {
-			return found, nil
+			return found, 0, nil
 		}
 		if err != nil {
-			return found, err
+			return found, 0, err
 		}
-		kind := e.Attr.Mode & syscall.S_IFMT
-		if i == len(names)-1 {
-			found = exclude.Entry{Exists: true, IsDir: kind == syscall.S_IFDIR}
-			if kind == syscall.S_IFLNK {
-				found.Link, err = c.Client.Readlink(c.K, e.Ino)
-			}
-			return found, err
-		}
-		if kind != syscall.S_IFDIR {
-			break
-		}
-		dir = e.Ino
+		ino = e.Ino
+		kind = e.Attr.Mode & syscall.S_IFMT
 	}
-	return found, nil
+	found = exclude.Entry{Exists: true, IsDir: kind == syscall.S_IFDIR}
+	var err error
+	if kind == syscall.S_IFLNK {
+		found.Link, err = c.Client.Readlink(c.K, ino)
+	}
+	return found, ino, err
 }

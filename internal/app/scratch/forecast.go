@@ -33,15 +33,5 @@ func NewForecast(n purgelog.Notice, until time.Time) (*Forecast, error) {
 
 // Deletes takes the path of a file from the purged directory, and the latest of its three times.
 func (f *Forecast) Deletes(path string, lastUse time.Time) bool {
-	if f.exclude.whole != "" || lastUse.After(f.since) {
-		return false
-	}
-	names := components(path)
-	for i, name := range names {
-		pathOf := func(string) string { return strings.Join(names[:i+1], "/") }
-		if f.exclude.rules.Has(name, i < len(names)-1, pathOf) {
-			return false
-		}
-	}
-	return true
+	return f.exclude.whole == "" && !lastUse.After(f.since) && !f.exclude.rules.Covers(strings.Join(components(path), "/"), false)
 }

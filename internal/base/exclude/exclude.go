@@ -2,7 +2,7 @@
 //
 // A pattern that is missed lets a command delete files. So a pattern also excludes what it did in
 // version 0.4.0 (former.go), and a List reports where that differs from rsync (glob.go). A path that
-// leads nowhere stops the command (paths.go).
+// leads nowhere stops the command (paths.go), and so does a slip that the tree reveals (slips.go).
 package exclude
 
 import (
@@ -130,6 +130,23 @@ func (l List) Has(name string, isDir bool, pathOf func(name string) string) (exc
 		}
 	}
 	return excluded
+}
+
+// Covers reports whether the entry at a path from the root, or a directory above it, is excluded. Unlike Has, it
+// does not count as a match.
+func (l List) Covers(path string, isDir bool) bool {
+	names := strings.Split(path, "/")
+	for i, name := range names {
+		above := strings.Join(names[:i+1], "/")
+		dir := isDir || i < len(names)-1
+		for _, r := range l {
+			if slices.ContainsFunc(r.globs, func(g glob) bool { return g.matches(above, dir) }) ||
+				slices.ContainsFunc(r.former, func(p formerPattern) bool { return p.matches(name, above, dir) }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Warnings names the rules that have matched nothing so far, or more than they would in rsync.

@@ -135,10 +135,10 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 	if r.exclusions, err = exclude.Parse(c.Exclude); err != nil {
 		return nil, err
 	}
-	if err := c.checkBases(); err != nil {
+	if err := c.checkBases(r.exclusions); err != nil {
 		return nil, err
 	}
-	if err := c.checkPaths(); err != nil {
+	if err := c.checkPaths(r.exclusions); err != nil {
 		return nil, err
 	}
 	r.roots, err = openRoots(c)

@@ -16,7 +16,7 @@ import (
 )
 
 // checkPaths refuses to delete if an exclusion is a path that leads nowhere in both trees.
-func (c *Copy) checkPaths() error {
+func (c *Copy) checkPaths(rules exclude.List) error {
 	if !c.Delete {
 		return nil
 	}
@@ -24,7 +24,32 @@ func (c *Copy) checkPaths() error {
 	for _, pattern := range c.Exclude {
 		exclusions = append(exclusions, []string{pattern})
 	}
-	return exclude.Paths{Find: c.findExcluded, Bases: "the top of the source or the destination"}.Check(exclusions)
+	return exclude.Paths{
+		Find:  c.findExcluded,
+		Names: c.surplusIn,
+		Warn:  func(warning string) { c.Warnings = append(c.Warnings, warning) },
+		Rules: rules,
+		Bases: "the top of the source or the destination",
+	}.Check(exclusions)
+}
+
+// surplusIn lists the entries of a directory that only the destination has.
+func (c *Copy) surplusIn(dir string) (names []string, _ error) {
+	entries, err := os.ReadDir(c.Destination + dir)
+	if err != nil {
+		return nil, inDestination(ignoreUnreachable(err))
+	}
+	for _, e := range entries {
+		if c.sourceLacks(path.Join(dir, e.Name())) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, nil
+}
+
+func (c *Copy) sourceLacks(name string) bool {
+	_, err := os.Lstat(c.Source + "/" + name)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
 // findExcluded calls an entry a link only if the copy would delete what it leads to.
@@ -35,7 +60,7 @@ func (c *Copy) findExcluded(name string) (exclude.Entry, error) {
 		return exclude.Entry{}, err
 	}
 	isDir := func(info fs.FileInfo) bool { return info != nil && info.IsDir() }
-	e := exclude.Entry{Exists: inDst != nil || inSrc != nil, IsDir: isDir(inDst) || isDir(inSrc)}
+	e := exclude.Entry{Exists: inDst != nil || inSrc != nil, IsDir: isDir(inDst) || isDir(inSrc), Below: name[1:]}
 	if inDst == nil || inDst.Mode()&fs.ModeSymlink == 0 {
 		return e, nil
 	}
@@ -78,9 +103,9 @@ func lstatBelow(dir, name string) (info fs.FileInfo, _ error) {
 	return info, nil
 }
 
-// checkBases refuses an exclusion that begins with a path of the destination. As in rsync, a pattern counts from
-// inside that directory, so the entries that were meant to stay would be deleted or overwritten.
-func (c *Copy) checkBases() error {
+// checkBases refuses an exclusion that begins with a path of the destination or the source. A pattern counts
+// from inside those directories, so the entries that were meant to stay would be deleted or overwritten.
+func (c *Copy) checkBases(rules exclude.List) error {
 	if len(c.Exclude) == 0 {
 		return nil
 	}
@@ -89,9 +114,17 @@ func (c *Copy) checkBases() error {
 		pattern := exclude.Bare(text)
 		for i := 1; i < len(pattern)-1; i++ {
 			above, rest := pattern[:i], pattern[i:]
-			if rest[0] == '/' && (above == fromRoot || sameDirectory(above, c.Destination)) && c.misses(pattern, rest) {
-				return fmt.Errorf("the exclusion %q begins with the path of the destination, and would not protect anything there: write %q",
-					text, rest)
+			side := ""
+			switch {
+			case rest[0] != '/':
+			case above == fromRoot || sameDirectory(above, c.Destination):
+				side = "destination"
+			case c.Delete && sameDirectory(above, c.Source):
+				side = "source"
+			}
+			if side != "" && c.misses(rules, pattern, rest) {
+				return fmt.Errorf("the exclusion %q begins with the path of the %s, and would not protect anything there: write %q",
+					text, side, rest)
 			}
 		}
 	}
@@ -100,14 +133,30 @@ func (c *Copy) checkBases() error {
 
 // misses reports whether a pattern leads nowhere in the destination, although its rest names entries that are in
 // danger. A relative pattern may be meant for deeper directories, so for it only a deletion counts.
-func (c *Copy) misses(pattern, rest string) bool {
+func (c *Copy) misses(rules exclude.List, pattern, rest string) bool {
 	meant := matchesIn(c.Destination, rest)
 	if len(meant) == 0 || len(matchesIn(c.Destination, pattern)) > 0 {
 		return false
 	}
-	inSource := matchesIn(c.Source, rest)
-	onlyInDestination := func(name string) bool { return !slices.Contains(inSource, name) }
-	return path.IsAbs(pattern) || c.Delete && slices.ContainsFunc(meant, onlyInDestination)
+	return path.IsAbs(pattern) || c.Delete && slices.ContainsFunc(meant, func(name string) bool {
+		info, err := os.Lstat(c.Destination + "/" + name)
+		return err == nil && c.deletesIn(rules, name, info.IsDir())
+	})
+}
+
+// deletesIn reports whether the source lacks an entry of the destination, or something below it that no other
+// exclusion keeps.
+func (c *Copy) deletesIn(rules exclude.List, name string, isDir bool) bool {
+	if rules.Covers(name, isDir) {
+		return false
+	}
+	if lacks := c.sourceLacks(name); lacks || !isDir {
+		return lacks
+	}
+	entries, unreadable := os.ReadDir(c.Destination + "/" + name) // the copy reports that, and deletes nothing there
+	return unreadable == nil && slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return c.deletesIn(rules, name+"/"+e.Name(), e.IsDir())
+	})
 }
 
 // matchesIn lists the paths that a pattern matches from the top of a directory, as far as the shell has its syntax.

@@ -122,6 +122,17 @@ func TestAnExclusionThatLeadsNowhereStopsADeletion(t *testing.T) {
 	expectFiles(t, dst, "groups/lab/f", "run[1]/f")
 }
 
+func TestAnExclusionThatBeginsWithTheSourceStopsADeletion(t *testing.T) {
+	src, dst := trees(t)
+	touch(t, src, "keep/old", "same/f")
+	touch(t, dst, "keep/old", "keep/new", "same/f")
+	t.Chdir(src + "/..")
+	name := src[strings.LastIndexByte(src, '/')+1:]
+	err := (&Copy{Source: name, Destination: dst, Jobs: 1, Delete: true, Exclude: []string{name + "/keep"}}).Run(t.Context())
+	errtest.Contains(t, err, `write "/keep"`)
+	mustRun(t, &Copy{Source: name, Destination: dst, Delete: true, Exclude: []string{name + "/same", "/keep"}})
+}
+
 func TestDryRunListsWhatTheCopyThenDoes(t *testing.T) {
 	src, dst := trees(t)
 	var lines []string
