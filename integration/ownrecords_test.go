@@ -112,20 +112,37 @@ func TestCommandsLeaveCapstansOwnRecordsAlone(t *testing.T) {
 
 func TestOnlyVolumeRmRemovesAVolume(t *testing.T) {
 	s := newSlipShell(t, harness.Up(t, harness.Secure()))
-	s.must(`cd $M; mkdir -p old/set; touch old/set/f; capstan volume create again --size 1G; mkdir .snap/monday
+	s.must(`cd $M; mkdir -p old/set; touch old/set/f; capstan volume create again --size 1G
+		touch volumes/again/former; mkdir .snap/monday
 		capstan volume rm again; capstan volume create again --size 1G; touch volumes/again/f
 		mv old proj; capstan volume adopt train /proj/set; capstan volume create web --size 1G
 		capstan volume key web --out $T/web.conf; touch volumes/web/f proj/junk; capstan sync .`)
 	const intact = "; cd $M; ls volumes/web/f proj/set/f"
 	s.shows("! capstan snap rmtree $M/proj --yes"+intact, "capstan volume rm train")
 	s.shows("! capstan snap rmtree $M/volumes/web --yes"+intact, "capstan volume rm web")
-	s.shows("capstan snap restore $M/.snap/monday --dry-run", "junk", "!volumes/web")
-	s.shows("capstan snap restore $M/.snap/monday"+intact+" old/set/f; test ! -e proj/junk -a ! -e volumes/again/f",
-		"volume train", "volume web")
+	s.shows("capstan snap restore $M/.snap/monday --dry-run", "junk", "!volumes/web", "!volumes/again", "!->")
+	s.shows("capstan snap restore $M/.snap/monday"+intact+" old/set/f volumes/again/f; test ! -e proj/junk -a ! -e volumes/again/former",
+		"volume train", "volume web", "volume again")
 
 	// Nothing guards against rm, so the next volume of the name must not inherit the key.
 	s.must(`rm -r $M/volumes/web; capstan sync $M; capstan volume create web --size 1G; capstan volume key web --out $T/new.conf
 		if cmp -s $T/web.conf $T/new.conf; then exit 1; fi`)
+}
+
+func TestRemovalsKnowAVolumeByItsDirectory(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t))
+	s.must(`cd $M; mkdir -p ann/set bob/proj/set volumes/plain $T/empty $T/bind; touch ann/set/f bob/proj/set/f
+		mkdir ann/set/.snap/v1; capstan sync .
+		capstan volume adopt release /ann/set/.snap/v1 --ro; capstan volume adopt train /bob/proj/set`)
+	for name, c := range map[string][]string{
+		"snapshot": {"! capstan snap rmtree $M/ann --yes; ls $M/ann/set/f; mv $M/ann $M/anna; " +
+			"! capstan snap rmtree $M/anna --yes; ls $M/anna/set/.snap/v1/f", "capstan volume rm release"},
+		"bind mount": {"mount --bind $M/bob $T/bind; trap 'umount $T/bind' EXIT; " +
+			"! capstan snap rmtree $T/bind/proj --yes; ls $M/bob/proj/set/f", "capstan volume rm train"},
+		"no quota": {"capstan copy --delete $T/empty $M/volumes; test ! -e $M/volumes/plain", "!volume rm"},
+	} {
+		t.Run(name, func(t *testing.T) { slipShell{t, s.env}.shows(c[0], c[1]) })
+	}
 }
 
 func TestNoRemovalEntersABindMount(t *testing.T) {

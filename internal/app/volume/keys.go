@@ -111,12 +111,25 @@ func (m *Manager) revokeOwn(ctx context.Context, v Info) error {
 }
 
 // revokeFormer precedes the creation of a volume. If an earlier one of the name was deleted through a mount, its
-// keys are still valid, and would reach the new one.
+// keys are still valid, and would reach the new one. Its own key shows that it existed, and so goes last. Without
+// that, a key for the path was made in advance, and stays.
 func (m *Manager) revokeFormer(ctx context.Context, name string) error {
-	return m.revoke(ctx, auth.KeyFilter{NamePrefix: keyName(name, "")}, func(key auth.Entry) bool {
+	if !m.hasKeys() {
+		return nil
+	}
+	named := auth.KeyFilter{NamePrefix: keyName(name, "")}
+	isOwn := func(key auth.Entry) bool {
 		volume, _, _ := strings.Cut(key.Name, "@")
 		return volume == keyName(name, "")
-	})
+	}
+	keys, err := auth.Admin(m.env.MonCommand).Search(ctx, named)
+	if err != nil || !slices.ContainsFunc(keys, isOwn) {
+		return err
+	}
+	if err := m.revoke(ctx, auth.KeyFilter{Below: Path(name)}, func(key auth.Entry) bool { return !isOwn(key) }); err != nil {
+		return err
+	}
+	return m.revoke(ctx, named, isOwn)
 }
 
 // FenceOthers revokes a volume's keys of all hosts but one.

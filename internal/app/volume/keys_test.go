@@ -1,6 +1,7 @@
 package volume_test
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -56,6 +57,19 @@ func TestRemoveRevokesTheKeysOfThatVolumeOnly(t *testing.T) {
 	expectError(t, err, volume.ErrNotFound)
 
 	s.expectKeys("volume.V2", "volume.V2@a")
+}
+
+func TestCreateRevokesAllKeysOfAFormerVolume(t *testing.T) {
+	s := newSite(t)
+	clustertest.ClientKey(t, wire.Identity{Path: volume.Path(s.name)})
+	s.createWithKeys(s.name)
+	if keys := s.keys(); len(keys) != 2 {
+		t.Errorf("the keys are %q, want also the one that was made in advance", keys)
+	}
+	clustertest.Remount(t)
+	treetest.Must(t, os.Remove(s.path(s.name)))
+	s.createWithKeys(s.name)
+	s.expectKeys("volume.V")
 }
 
 func TestFenceRevokesTheKeysOfTheRightHosts(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"path"
 	"strconv"
 	"strings"
 	"syscall"
@@ -68,14 +69,24 @@ func decodeRecord(target string) (record, error) {
 	return r, nil
 }
 
-// AdoptedPath takes the target of a link in /volumes. It returns the path of the live directory that the link
-// stands for, or "" if it is no readable record of one.
-func AdoptedPath(target string) string {
+// Adoption is what an adopted volume depends on.
+type Adoption struct {
+	Path     string   // of the live directory when it was adopted; empty if a snapshot was named by its ID
+	Dir      wire.Ino // that directory
+	Snapshot bool     // the volume is one of its snapshots
+}
+
+// ParseAdoption takes the target of a link in /volumes. It reports whether that is a readable record.
+func ParseAdoption(target string) (Adoption, bool) {
 	r, err := decodeRecord(target)
-	if _, ofSnapshot := r.snapshot(); err != nil || ofSnapshot {
-		return ""
+	if _, ofSnapshot := r.snapshot(); !ofSnapshot {
+		return Adoption{Path: r.path, Dir: r.dir}, err == nil
 	}
-	return r.path
+	a := Adoption{Dir: r.dir, Snapshot: true}
+	if snapDir := path.Dir(r.source); path.Base(snapDir) == wire.SnapDirName {
+		a.Path = path.Dir(snapDir)
+	}
+	return a, true
 }
 
 func isLink(mode uint32) bool { return mode&syscall.S_IFMT == syscall.S_IFLNK }

@@ -60,10 +60,10 @@ func surveyChanges(ctx context.Context, from, to *node, kept treecopy.Records, e
 	bytes := 0
 	err := snapdiff.Paths(ctx, from.ProcPath(), to.ProcPath(), snapdiff.Options{MaxPath: maxSurveyedPath},
 		func(batch []snapdiff.Change) error {
-			batch = slices.DeleteFunc(slices.Clone(batch), kept.Keeps)
+			batch = kept.Allowed(batch)
 			s.changes += len(batch)
 			for _, c := range batch {
-				if c.Kind == snapdiff.Renamed && bytes < maxRenameBytes && !kept.Volumes.Touches(c.From) {
+				if c.Kind == snapdiff.Renamed && bytes < maxRenameBytes {
 					s.renames = append(s.renames, treecopy.Rename{From: c.From, To: c.Path})
 					bytes += renameBytes + len(c.From) + len(c.Path)
 				}

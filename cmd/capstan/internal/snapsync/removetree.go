@@ -52,11 +52,12 @@ func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q is not a live directory below the root of a Capstan mount", path)
 	}
-	if err := cmp.Or(checkNoRecords(top), checkNoVolumes(top)); err != nil {
+	volumes, err := treecopy.FindSnapshotVolumes(top)
+	if err := cmp.Or(err, checkNoRecords(top), checkNoVolumes(top), volumes.Refusal(top)); err != nil {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q: %w", path, err)
 	}
-	r := &removal{onFailure: c.OnFailure}
+	r := &removal{volumes: volumes, onFailure: c.OnFailure}
 	treewalk.Walk(ctx, c.Jobs, &removedDir{removal: r, parent: &removedDir{node: parent}, node: top, path: path})
 	done := Removed{r.files.Load(), r.dirs.Load(), r.snapshots.Load(), r.schedules.Load(), r.failures.Load()}
 	if done.Failures > 0 {
@@ -88,25 +89,9 @@ func checkNoRecords(dir *node) error {
 	return nil
 }
 
-// checkNoVolumes lets a directory in /volumes go that has lost its quota, since `volume rm` does not know that one.
 func checkNoVolumes(dir *node) error {
-	volumes, err := treecopy.FindVolumes(dir, nil)
-	if err != nil || len(volumes) == 0 {
-		return err
-	}
-	_, hasQuota, err := dir.GetXattr(wire.QuotaBytesXattr)
-	if err != nil {
-		return err
-	}
-	parent, err := dir.Open("..", unix.O_PATH)
-	if err != nil {
-		return err
-	}
-	defer parent.Close()
-	if !hasQuota && errors.Is(checkNoRecords(parent), ownrecords.ErrReserved) {
-		return nil
-	}
-	return volumes.Refusal()
+	volumes, err := treecopy.FindVolumes(dir, nil, treecopy.KeepRecords)
+	return cmp.Or(err, volumes.Refusal())
 }
 
 // physicalPath returns the full path that the kernel would mean. filepath.Abs takes `..` for the parent of a
@@ -122,6 +107,8 @@ func physicalPath(path string) (string, error) {
 
 type removal struct {
 	files, dirs, snapshots, schedules, failures atomic.Uint64
+
+	volumes treecopy.SnapshotVolumes // the walk leaves their directories alone
 
 	reporting sync.Mutex
 	onFailure func(path string, err error)
@@ -164,10 +151,12 @@ func (d *removedDir) Visit(_ int, e treewalk.Entry) treewalk.Dir {
 	}
 	sub, err := d.node.Open(e.Name, unix.O_PATH|unix.O_DIRECTORY)
 	if err == nil && sub.MountedIn(d.node) {
-		sub.Close()
 		err = errOtherMount
+	} else if err == nil {
+		err = d.volumes.Refusal(sub)
 	}
 	if err != nil {
+		sub.Close()
 		d.count(nil, path, err)
 		return nil
 	}

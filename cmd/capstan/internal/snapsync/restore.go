@@ -5,14 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"maps"
-	"os"
-	"slices"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/extras"
@@ -143,7 +142,7 @@ func (x *restoration) findRecords() (err error) {
 	if x.records, err = treecopy.FindRecords(x.live); err != nil {
 		return err
 	}
-	x.records.Volumes, err = treecopy.FindVolumes(x.live, x.source)
+	x.records.Volumes, err = treecopy.FindVolumes(x.live, x.source, treecopy.KeepRecords)
 	x.result.KeptVolumes = slices.Sorted(maps.Values(x.records.Volumes))
 	return err
 }

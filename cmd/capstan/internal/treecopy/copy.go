@@ -203,7 +203,9 @@ func (r *run) report(path string, below bool, err error) {
 }
 
 func (r *run) excludes(d *dir, name string, isDir bool) bool {
-	return d.parent == nil && r.keptRecords.InTree(name) || r.exclusions.Has(name, isDir, d.path)
+	return d.parent == nil && r.keptRecords.InTree(name) ||
+		r.Records == KeepRecords && r.keptRecords.holdsVolume(d, name) ||
+		r.exclusions.Has(name, isDir, d.path)
 }
 
 func (r *run) skips(xattr string) bool { return matchesAny(r.SkipXattrs, xattr) }

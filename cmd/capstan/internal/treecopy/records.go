@@ -80,8 +80,25 @@ func (r Records) IsVolumeRecord(below string, mode, uid uint32) bool {
 	return ownrecords.IsVolumeRecord(perm.File{Mode: mode, UID: uid}) && path.Dir(below) == r.volumes
 }
 
-// Keeps reports whether a copy with KeepRecords leaves a change out.
-func (r Records) Keeps(c snapdiff.Change) bool {
+// Allowed returns what a copy with KeepRecords makes of changes. It moves nothing into or out of a volume, nor a
+// directory above one, so such a rename becomes a removal and an addition.
+func (r Records) Allowed(changes []snapdiff.Change) (allowed []snapdiff.Change) {
+	for _, c := range changes {
+		switch {
+		case r.keeps(c):
+		case c.Kind == snapdiff.Renamed && (r.Volumes.Touches(c.From) || r.Volumes.Touches(c.Path)):
+			allowed = append(allowed, r.Allowed([]snapdiff.Change{
+				{Kind: snapdiff.Removed, Path: c.From, Dir: c.Dir, OldPath: c.OldPath, Old: c.Old},
+				{Kind: snapdiff.Added, Path: c.Path, Dir: c.Dir, New: c.New},
+			})...)
+		case !r.Volumes.Contains(c.Path):
+			allowed = append(allowed, c)
+		}
+	}
+	return allowed
+}
+
+func (r Records) keeps(c snapdiff.Change) bool {
 	isVolume := func(st *syscall.Stat_t) bool { return st != nil && r.IsVolumeRecord(c.Path, st.Mode, st.Uid) }
 	return r.InTree(c.Path) || r.InTree(c.From) || isVolume(c.Old) || isVolume(c.New) ||
 		c.Kind == snapdiff.Removed && r.Volumes.Touches(c.Path)
@@ -120,7 +137,7 @@ func (r *run) findKeptRecords() (err error) {
 	if r.keptRecords, err = FindRecords(r.roots.dst); err != nil {
 		return inDestination(err)
 	}
-	if r.keptRecords.Volumes, err = FindVolumes(r.roots.dst, r.roots.src); err != nil || r.Records == KeepRecords {
+	if r.keptRecords.Volumes, err = FindVolumes(r.roots.dst, r.roots.src, r.Records); err != nil || r.Records == KeepRecords {
 		return inDestination(err)
 	}
 	if err := r.checkTreeOfDestination(); err != nil {

@@ -56,8 +56,6 @@ func (r *run) openSurplus(d *dir, name string) (old *node, sub *dir, err error) 
 		d.stays.Store(true)
 	case !isDir:
 		return old, nil, nil
-	case r.keptRecords.holdsVolume(d, name) && r.Records == KeepRecords:
-		d.stays.Store(true)
 	case r.keptRecords.holdsVolume(d, name):
 		err = inDestination(errVolume(r.keptRecords.Volumes[d.path(name)]))
 	case old.MountedIn(d.dst):

@@ -1,6 +1,7 @@
 package treecopy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
@@ -24,33 +27,106 @@ type Volumes map[string]string
 
 // FindVolumes returns those that would go if dir were made equal to src, or all if src is nil. The top itself has
 // the path ".". It finds none if the mount or the caller does not reach /volumes.
-func FindVolumes(dir, src *nofollow.Node) (Volumes, error) {
-	root, fromRoot, err := rootOf(dir)
-	if root == nil {
+//
+// With KeepRecords, src is an earlier state of dir. Another directory at the path of a volume may then have been
+// another tenant's, and does not count as that volume.
+func FindVolumes(dir, src *nofollow.Node, policy RecordsPolicy) (Volumes, error) {
+	all, fromRoot, err := volumesAround(dir)
+	if err != nil {
 		return nil, err
 	}
-	defer root.Close()
-	all, err := listVolumes(root)
-	if err != nil {
-		return nil, nofollow.Wrap("/"+ownrecords.Volumes, err)
-	}
 	found := Volumes{}
-	for at, name := range all {
-		below, inTree := strings.CutPrefix(at+"/", fromRoot+"/")
-		if !inTree {
+	for _, v := range all {
+		below, inTree := strings.CutPrefix(v.Path+"/", fromRoot+"/")
+		if !inTree || v.Path == "" || v.Snapshot && src != nil { // no copy removes a snapshot
 			continue
 		}
 		below = path.Clean(below)
-		exists, err := hasDirectory(dir, below)
-		remains, srcErr := hasDirectory(src, below)
-		if err := errors.Join(err, srcErr); err != nil {
-			return nil, fmt.Errorf("look for the volume %s: %w", name, err)
+		goes, err := v.wouldGo(dir, src, below, policy)
+		if err != nil {
+			return nil, fmt.Errorf("look for the volume %s: %w", v.name, err)
 		}
-		if exists && !remains {
-			found[below] = name
+		if goes {
+			found[below] = v.name
 		}
 	}
 	return found, nil
+}
+
+// SnapshotVolumes has the names of the volumes that are snapshots, by the directories of which those were taken.
+// Such a volume follows its directory through renames, so FindVolumes may miss it.
+type SnapshotVolumes map[wire.Ino]string
+
+// FindSnapshotVolumes returns those of the whole file system that dir lies in.
+func FindSnapshotVolumes(dir *nofollow.Node) (SnapshotVolumes, error) {
+	all, _, err := volumesAround(dir)
+	found := SnapshotVolumes{}
+	for _, v := range all {
+		if v.Snapshot {
+			found[v.Dir] = v.name
+		}
+	}
+	return found, err
+}
+
+// Refusal is nil unless a snapshot of the directory is a volume.
+func (v SnapshotVolumes) Refusal(dir *nofollow.Node) error {
+	if name, found := v[wire.Ino(dir.Ino)]; found {
+		return errVolume(name)
+	}
+	return nil
+}
+
+// listedVolume is an entry of /volumes. Only an adopted one has a Dir.
+type listedVolume struct {
+	volume.Adoption
+	name string
+}
+
+func (v listedVolume) wouldGo(dir, src *node, below string, policy RecordsPolicy) (bool, error) {
+	live, err := directoryIfAny(dir, below)
+	if live == nil {
+		return false, err
+	}
+	defer live.Close()
+	replaced := v.Dir != 0 && v.Dir != wire.Ino(live.Ino)         // so a restore may bring the adopted one back
+	byInode := policy == KeepRecords && !replaced && below != "." // who names the volume itself means it
+	if remains, err := remainsIn(src, below, live, byInode); remains || err != nil {
+		return false, err
+	}
+	if v.Dir != 0 {
+		return !v.Snapshot || !replaced, nil
+	}
+	// As for `volume rm`, the quota is what makes a directory a volume.
+	_, hasQuota, err := live.GetXattr(wire.QuotaBytesXattr)
+	if errors.Is(err, unix.EACCES) {
+		return true, nil
+	}
+	return hasQuota, err
+}
+
+func remainsIn(src *node, below string, live *node, byInode bool) (bool, error) {
+	earlier, err := directoryIfAny(src, below)
+	if earlier == nil {
+		return false, err
+	}
+	defer earlier.Close()
+	if !byInode {
+		return true, nil
+	}
+	mask, err := snapdiff.InoMask(src)
+	return earlier.Ino^mask == live.Ino, err
+}
+
+// volumesAround lists all volumes, and returns the path of dir from the root, which is empty for the root itself.
+func volumesAround(dir *node) (_ []listedVolume, fromRoot string, _ error) {
+	root, fromRoot, err := rootOf(dir)
+	if root == nil {
+		return nil, "", err
+	}
+	defer root.Close()
+	all, err := listVolumes(root)
+	return all, fromRoot, nofollow.Wrap("/"+ownrecords.Volumes, err)
 }
 
 // Refusal names the first volume, or is nil.
@@ -68,7 +144,17 @@ func errVolume(name string) error {
 // Touches reports whether a path names a volume, or leads into or to one.
 func (v Volumes) Touches(below string) bool {
 	for at := range v {
-		if strings.HasPrefix(below+"/", at+"/") || strings.HasPrefix(at, below+"/") {
+		if strings.HasPrefix(at, below+"/") {
+			return true
+		}
+	}
+	return v.Contains(below)
+}
+
+// Contains reports whether a path names a volume, or leads into one.
+func (v Volumes) Contains(below string) bool {
+	for ; len(v) > 0 && below != "." && below != "/"; below = path.Dir(below) {
+		if v[below] != "" {
 			return true
 		}
 	}
@@ -85,8 +171,11 @@ func rootOf(dir *node) (root *node, fromRoot string, _ error) {
 	for below := dir.Stat_t; wire.Ino(below.Ino) != wire.RootIno; {
 		up += "/.."
 		above, err := statIfAny(dir, up)
-		if err != nil || above.Dev != dir.Dev || above.Ino == below.Ino {
+		if err != nil {
 			return nil, "", err
+		}
+		if above.Dev != dir.Dev || above.Ino == below.Ino {
+			return rootInAnotherMount(dir)
 		}
 		below = above
 	}
@@ -100,41 +189,65 @@ func rootOf(dir *node) (root *node, fromRoot string, _ error) {
 		root.Close()
 		return nil, "", err
 	}
-	return root, strings.TrimSuffix(strings.TrimPrefix(local, strings.TrimSuffix(mountpoint, "/")), "/"), nil
+	// The way up may have left a bind mount that lies in the same file system.
+	fromRoot = cmp.Or(localmount.PathInFileSystem(dir.ProcPath()), strings.TrimPrefix(local, strings.TrimSuffix(mountpoint, "/")))
+	return root, strings.TrimSuffix(fromRoot, "/"), nil
 }
 
-// listVolumes returns the names by the paths from the root of the file system.
-func listVolumes(root *node) (map[string]string, error) {
+// rootInAnotherMount serves a bind mount of a subdirectory. It touches no mount of another process, which may hang.
+func rootInAnotherMount(dir *node) (root *node, fromRoot string, _ error) {
+	mounts, err := localmount.List()
+	fromRoot = localmount.PathInFileSystem(dir.ProcPath())
+	if err != nil || fromRoot == "" {
+		return nil, "", err
+	}
+	device := fmt.Sprintf("%d:%d", unix.Major(dir.Dev), unix.Minor(dir.Dev))
+	for _, m := range mounts {
+		if m.Dev != device {
+			continue
+		}
+		root, err := nofollow.OpenDir(m.Point)
+		if err == nil && root.Dev == dir.Dev && wire.Ino(root.Ino) == wire.RootIno {
+			return root, strings.TrimSuffix(fromRoot, "/"), nil
+		}
+		root.Close()
+		if err := ignoreUnreachable(err); err != nil {
+			return nil, "", nofollow.Wrap(m.Point, err)
+		}
+	}
+	return nil, "", nil
+}
+
+func listVolumes(root *node) (all []listedVolume, _ error) {
 	top, err := root.Open(ownrecords.Volumes, unix.O_RDONLY|unix.O_DIRECTORY)
 	if err != nil {
 		return nil, ignoreUnreachable(err)
 	}
 	defer top.Close()
-	entries, err := top.List()
-	if err != nil {
-		return nil, err
-	}
-	all := map[string]string{}
-	for _, e := range entries {
-		if volume.CheckName(e.Name) != nil { // such as a removed volume
-			continue
+	for {
+		entries, err := top.List()
+		if len(entries) == 0 {
+			return all, err
 		}
-		at := volume.Path(e.Name)
-		if e.Kind == unix.S_IFLNK {
-			if at, err = adoptedPath(top, e.Name); err != nil {
-				return nil, nofollow.Wrap(e.Name, err)
+		for _, e := range entries {
+			switch {
+			case volume.CheckName(e.Name) != nil: // such as a removed volume
+			case e.Kind == unix.S_IFDIR && top.Uid == 0:
+				all = append(all, listedVolume{volume.Adoption{Path: volume.Path(e.Name)}, e.Name})
+			case e.Kind == unix.S_IFLNK:
+				target, err := recordIfAny(top, e.Name)
+				if err != nil {
+					return nil, nofollow.Wrap(e.Name, err)
+				}
+				if adoption, isRecord := volume.ParseAdoption(target); isRecord {
+					all = append(all, listedVolume{adoption, e.Name})
+				}
 			}
-		} else if e.Kind != unix.S_IFDIR || top.Uid != 0 {
-			continue
-		}
-		if at != "" {
-			all[at] = e.Name
 		}
 	}
-	return all, nil
 }
 
-func adoptedPath(top *node, name string) (string, error) {
+func recordIfAny(top *node, name string) (string, error) {
 	link, err := top.Open(name, unix.O_PATH)
 	if err != nil {
 		return "", ignoreUnreachable(err)
@@ -143,20 +256,18 @@ func adoptedPath(top *node, name string) (string, error) {
 	if !ownrecords.IsVolumeRecord(permissions(&link.Stat_t)) {
 		return "", nil
 	}
-	target, err := link.Readlink()
-	return volume.AdoptedPath(target), err
+	return link.Readlink()
 }
 
-func hasDirectory(top *node, below string) (bool, error) {
-	if top == nil || below == "." {
-		return top != nil, nil
+func directoryIfAny(top *node, below string) (*node, error) {
+	if top == nil {
+		return nil, nil
 	}
 	dir, err := top.Descend(strings.Split(below, "/"))
 	if err != nil {
-		return false, ignoreUnreachable(err)
+		return nil, ignoreUnreachable(err)
 	}
-	dir.Close()
-	return true, nil
+	return dir, nil
 }
 
 func ignoreUnreachable(err error) error {
