@@ -15,6 +15,8 @@ const (
 	grantGap = 64 << 10
 	// reconnectNs is how long a reservation outlives its connection.
 	reconnectNs = 2e9
+	// successorNs is how long it outlives the fence of a crashed mount process, whose successor stores its buffers.
+	successorNs = 5e9
 	// A grant is renewed before the free space can be filled at fillBytesPerNs.
 	fillBytesPerNs         = 2
 	minRenewNs, maxRenewNs = 50e6, 5e9
@@ -24,6 +26,9 @@ type reservation struct {
 	bytes   uint64
 	conn    uint64
 	expires int64
+
+	disconnected bool
+	inherited    bool // the client was fenced after that
 }
 
 // reservations holds at most one entry for each connected client.
@@ -52,6 +57,7 @@ func (rs *reservations) disconnected(conn uint64, now int64) {
 	for client, r := range rs.byClient {
 		if r.conn == conn {
 			r.expires = min(r.expires, now+reconnectNs)
+			r.disconnected = true
 			rs.byClient[client] = r
 		}
 	}
@@ -59,7 +65,11 @@ func (rs *reservations) disconnected(conn uint64, now int64) {
 
 func (rs *reservations) expire(now int64, fenced func(wire.Instance) bool) {
 	for client, r := range rs.byClient {
-		if now >= r.expires || fenced(client) {
+		switch isFenced := !r.inherited && fenced(client); {
+		case isFenced && r.disconnected:
+			r.expires, r.inherited = now+successorNs, true
+			rs.byClient[client] = r
+		case isFenced || now >= r.expires:
 			rs.remove(client)
 		}
 	}
