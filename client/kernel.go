@@ -52,10 +52,14 @@ func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error)
 	}
 	o := c.onMount(k, f)
 	a, keeps := c.mounted().KeepPages(f.h.Inode)
+	keeps = keeps && f.h.Guarded(false) == nil
 	if o.End(); keeps {
 		return a, nil
 	}
 	return c.getattr(k, f.Ino(), false, func(o *op.Op, in *inode.Inode) (Attr, error) {
+		if err := f.h.Guarded(false); err != nil { // a shorter size would hide the loss from a read or a seek
+			return Attr{}, err
+		}
 		return c.mounted().Revalidate(o, in, f.Direct, seeks)
 	})
 }

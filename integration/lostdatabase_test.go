@@ -32,10 +32,10 @@ for line in sys.stdin:
 
 const insertRow = "insert into t values (randomblob(3000))"
 
-// startDatabase makes one with a row, in a new directory.
+// startDatabase makes one with a row, in the given directory.
 func startDatabase(t *testing.T, s survivor, dir string) func(line, want string) {
 	harness.Need(t, "sqlite3")
-	sh(t, s.mnt, `mkdir "$1"`, dir)
+	sh(t, s.mnt, `mkdir -p "$1"`, dir)
 	server := startInterpreter(t, s.mnt+"/"+dir, "setsid", "python3", "-c", sqliteServer)
 	server("pragma journal_mode=wal; create table t(v); "+insertRow, "ok")
 	s.Must("sync", s.mnt)
@@ -91,5 +91,23 @@ func TestADatabaseLosesItsLocksWithItsData(t *testing.T) {
 	sh(t, s.mnt, `! sqlite3 changed/db "insert into t values (1)"`)
 	server("close", "ok")
 	expectRows(t, s.mnt+"/changed/db", "1")
+	c.Must("lost", "--accept", s.mnt)
+}
+
+// The kernel could answer from its pages or its size, and another program's lock tells the writer nothing.
+func TestNothingHidesALossFromAProgramThatUpdatesTheFile(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
+	sh(t, s.mnt, "seq 99999 >table; sync table")
+	startDatabase(t, s, ".")
+	shell := startInterpreter(t, s.mnt, "setsid", "bash")
+	shell(`call() { python3 -c "import os; os.$1"; }; exec 8<>table; call 'pwrite(8, b"page", 1 << 20)'`, "ok")
+	s.crashWithLoss(t)
+	for _, call := range []string{"pread(8, 4, 0)", "pread(8, 4, 1 << 20)", "lseek(8, 0, os.SEEK_END)",
+		`read(os.open("table", os.O_RDWR), 4)`} {
+		shell("seq 99999 | cmp - table && stat table", "ok")
+		shell("call '"+call+"'", ioError)
+	}
+	shell(`! sync table && call 'read(os.open("table", os.O_RDWR), 4)'`, "ok")
 	c.Must("lost", "--accept", s.mnt)
 }

@@ -25,7 +25,10 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 	for round := range 3 {
 		old := s.process(t)
 		path := fmt.Sprint(s.mnt, "/f", round)
-		writer := openWith(t, path, strings.Repeat("x", size))
+		writer, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644) // beside O_RDWR, the read would simply fail
+		must(t, err)
+		_, err = writer.WriteString(strings.Repeat("x", size))
+		must(t, err)
 		f, err := os.Open(path)
 		must(t, err)
 		_, err = f.Stat()

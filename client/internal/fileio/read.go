@@ -48,7 +48,7 @@ func (f *Files) ReadAfter(o *op.Op, h *inode.Handle, r extent.Range, page bool, 
 		return err
 	})
 	if err == nil { // the loss may have come during a wait
-		err = h.Guarded()
+		err = h.Guarded(page)
 	}
 	if err != nil {
 		return nil, err

@@ -194,7 +194,7 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		f.Data.Cancel(room)
 		return false, f.Data.AwaitProgress(o, in)
 	}
-	if err := h.Guarded(); err != nil {
+	if err := h.Guarded(false); err != nil {
 		f.Data.Cancel(room)
 		return false, err
 	}

@@ -49,22 +49,18 @@ func (l *Locks) StopIndexers(o *op.Op) map[loss.Number]*inode.Inode {
 			stopped[l.stopHolders(in, &search)] = in
 		}
 	}
-	l.unguardBesideLostLocks(lost)
+	l.unguardForLosers(lost)
 	return stopped
 }
 
-// unguardBesideLostLocks lets a database recover whose users have all been stopped. It reads its files for that,
-// and would never get as far as the fsync that ends their guard.
-func (l *Locks) unguardBesideLostLocks(lost []*inode.Inode) {
-	dirs := map[wire.Ino]bool{}
+// unguardForLosers lets a database recover whose users have been stopped. It reads its files for that, and would
+// never get as far as the fsync that ends their guard.
+func (l *Locks) unguardForLosers(lost []*inode.Inode) {
 	for _, holder := range l.Env.State.Holders.All() {
 		if in := l.Inodes.Get(holder.Ino); in != nil && holder.Lost && !holder.Flock {
-			dirs[in.Location().Parent] = true
-		}
-	}
-	for _, in := range lost {
-		if dirs[in.Location().Parent] {
-			l.Env.Losses.Unguard(in.Ino)
+			for file := range l.readableBeside(holder.Thread, in, lost) {
+				l.Env.Losses.Unguard(file.Ino)
+			}
 		}
 	}
 }
@@ -72,20 +68,35 @@ func (l *Locks) unguardBesideLostLocks(lost []*inode.Inode) {
 // mayIndex reports whether a process can read a file that has lost changes, and lies beside one that it has locked.
 // The locked file itself counts only if it is mapped, since its fsync tells any other user.
 func (l *Locks) mayIndex(pid uint32, locked *inode.Inode, lost []*inode.Inode) bool {
-	beside := slices.DeleteFunc(slices.Clone(lost), func(in *inode.Inode) bool {
+	for in, isMapped := range l.readableBeside(pid, locked, lost) {
+		if in != locked || isMapped {
+			return true
+		}
+	}
+	return false
+}
+
+// readableBeside selects the files in the directory of a locked file that a process can read, and says whether it
+// has mapped each.
+func (l *Locks) readableBeside(pid uint32, locked *inode.Inode, among []*inode.Inode) map[*inode.Inode]bool {
+	beside := slices.DeleteFunc(slices.Clone(among), func(in *inode.Inode) bool {
 		return in.Location().Parent != locked.Location().Parent && in.Attr.Nlink <= 1 && locked.Attr.Nlink <= 1
 	})
 	if len(beside) == 0 {
-		return false
+		return nil
 	}
 	files, visible := holders.ReadableFiles(pid, l.Env.State.Dev)
-	return slices.ContainsFunc(beside, func(in *inode.Inode) bool {
+	selected := map[*inode.Inode]bool{}
+	for _, in := range beside {
 		isMapped, readable := files[in.Ino]
 		if !visible { // as in a container that the mount cannot look into
 			isMapped, readable = in.Mapping.MayBeDirty(), in.Mapping != nil
 		}
-		return readable && (in != locked || isMapped)
-	})
+		if readable {
+			selected[in] = isMapped
+		}
+	}
+	return selected
 }
 
 func (l *Locks) stopHolders(in *inode.Inode, search *holders.Search) loss.Number {

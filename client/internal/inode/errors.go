@@ -54,6 +54,14 @@ func (in *Inode) LoseWrites(x loss.Entry) loss.Number {
 // Unreported returns the cause if the inode has suffered a loss that no fsync has reported.
 func (in *Inode) Unreported() error { return in.table.Env.Losses.Unreported(in.Ino, in.Attr.Btime) }
 
+// Guarded reports whether the file lacks buffered writes of which no fsync has told. The kernel then gets no timeout
+// for its size, and new handles bypass its pages. A program that uses the library sees the errors of all its calls,
+// and needs no such guard.
+func (in *Inode) Guarded() bool {
+	env := in.table.Env
+	return env.State != nil && env.Losses.Guarded(in.Ino)
+}
+
 // Seq rises with each loss. Each open file reports a rise once.
 func (e *Errors) Seq() uint64 { return e.seq }
 

@@ -100,10 +100,11 @@ func (h *Handle) Lost() error {
 	return nil
 }
 
-// Guarded returns ErrLost while a handle for reading and writing must not build on a file that has lost data. A
-// program that uses the library sees the errors of all its calls, and needs no such guard.
-func (h *Handle) Guarded() error {
-	if env := h.Inode.table.Env; h.Read && h.Write && env.State != nil && env.Losses.Guarded(h.Inode.Ino) {
+// Guarded returns ErrLost while a handle for reading and writing must not build on a file that has lost data. With
+// page it asks for the kernel's cache, which would answer such handles of the file without the mount.
+func (h *Handle) Guarded(page bool) error {
+	updates := h.Read && h.Write || page && h.Inode.Use.Opens().ReadWrite > 0
+	if updates && h.Inode.Guarded() {
 		return op.ErrLost
 	}
 	return nil
