@@ -378,7 +378,7 @@ type MonStanding struct {
 	Follows string      `wire:"optional,7"` // identity of the only voter, if that is another monitor
 	Term    uint64      `wire:"optional,7"` // of the entry at Index
 	Offices []MonOffice `wire:"optional,7"` // the oldest first
-	HasOSDs bool        `wire:"optional,7"` // an OSD has booted under its lead since it started
+	HasOSDs bool        `wire:"optional,7"` // an OSD has booted or reported under its lead since it started
 
 	Lineage []byte `wire:"optional,7"` // its last leaders and changes of the members, as mon/server encodes them
 }

@@ -80,3 +80,8 @@ func (d *Daemon) Meet(other *Daemon) { d.checkOwnStore(other.addr, other.standin
 func (d *Daemon) Abstains() bool {
 	return !d.parts.trans.abstention.mayLead(d.raft.Load().CurrentTerm())
 }
+
+// Admit answers another monitor's request to join.
+func (d *Daemon) Admit(other *Daemon) *wire.MonJoined {
+	return d.admit(&wire.MonJoin{Name: other.cfg.Name, Member: other.member, Addr: other.addr, RaftAddr: other.info().RaftAddr})
+}

@@ -122,6 +122,14 @@ func (l lineage) supersedes(other lineage) bool {
 	return l.forkedFrom(other) && l.changedVotersWithout(other) && !other.changedVotersWithout(l)
 }
 
+// mayHaveRemoved reports whether this lineage knows of all that has made a member of the other one's monitor.
+func (l lineage) mayHaveRemoved(other lineage) bool {
+	if l.forkedFrom(other) {
+		return !other.changedVotersWithout(l)
+	}
+	return l.End >= other.End
+}
+
 func encodeRecord(record any) []byte {
 	b, err := wire.Append(nil, record)
 	must.NoErr(err, "encode %T", record)

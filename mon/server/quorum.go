@@ -325,6 +325,9 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 			old = srv.ID
 		}
 	}
+	if err := d.checkNotFromBeforeRestore(m); err != nil {
+		return no(mon.EAGAIN, err)
+	}
 	if old != "" {
 		if s, err := d.hello(in.Addr); err == nil && s.Member == string(old) {
 			return no(mon.EEXIST, fmt.Errorf("mon.%s lives at %s: two monitors have that name", m.Name, in.Addr))
@@ -435,9 +438,13 @@ func (d *Daemon) Leader() string {
 
 // ask sends one question to the monitor at addr.
 func (d *Daemon) ask(addr string, m wire.Message) (wire.Message, error) {
-	ctx, cancel := context.WithTimeout(d.ctx, askTimeout)
+	return askAs(d.ctx, d.cfg.Net, d.self, addr, m)
+}
+
+func askAs(ctx context.Context, net msgr.Network, self msgr.Peer, addr string, m wire.Message) (wire.Message, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	c, err := msgr.DialCaller(ctx, d.cfg.Net, addr, d.self, nil)
+	c, err := msgr.DialCaller(ctx, net, addr, self, nil)
 	if err != nil {
 		return nil, err
 	}

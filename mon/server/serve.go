@@ -58,7 +58,8 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			_ = c.Send(f.Tid, &wire.MonNotLeader{Leader: d.leaderAddr()})
 			continue
 		}
-		if _, boots := f.Msg.(*wire.OSDBoot); boots {
+		switch f.Msg.(type) {
+		case *wire.OSDBoot, *wire.OSDStats:
 			d.hasOSDs.Store(true)
 		}
 		cn := d.known(c)

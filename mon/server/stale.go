@@ -97,6 +97,7 @@ func (d *Daemon) checkOwnStore(addr string, s *wire.MonStanding) {
 		return
 	}
 	if !d.soleIn(d.Quorum()) {
+		d.checkRestoredSince(addr, s)
 		d.checkSuperseded(addr, s)
 		return
 	}

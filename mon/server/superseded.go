@@ -38,19 +38,24 @@ func (d *Daemon) loadLineage() error {
 	if !d.has {
 		return os.RemoveAll(d.lineagePath())
 	}
-	b, err := os.ReadFile(d.lineagePath())
+	stored, err := readLineage(d.lineagePath())
+	d.past.earlier, d.past.noted = stored, stored.Milestones
+	return err
+}
+
+// readLineage returns an empty lineage if there is no file, and with an error.
+func readLineage(path string) (stored lineage, _ error) {
+	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return lineage{}, nil
 	}
-	var stored lineage
 	if err == nil {
 		err = json.Unmarshal(b, &stored)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", d.lineagePath(), err)
+		return lineage{}, fmt.Errorf("%s: %w", path, err)
 	}
-	d.past.earlier, d.past.noted = stored, stored.Milestones
-	return nil
+	return stored, nil
 }
 
 // lineage is the longest that this monitor knows to be committed. It does not read the disk.
@@ -135,20 +140,26 @@ func (d *Daemon) estranged(s *wire.MonStanding) bool {
 
 // checkSuperseded ends one of several voters if s is of a leader whose history supersedes its own. It does not wait.
 func (d *Daemon) checkSuperseded(addr string, s *wire.MonStanding) {
-	if !s.Leads || d.stale.Load() || votersIn(d.Quorum()) < 2 {
+	if !s.Leads || votersIn(d.Quorum()) < 2 {
 		return
 	}
-	theirs := d.lineageOf(s)
-	if !theirs.supersedes(d.lineage()) || d.judging.Swap(true) {
+	if theirs := d.lineageOf(s); theirs.supersedes(d.lineage()) {
+		d.giveUpUnless(raftstore.StaleMark{Witness: addr, Superseded: true}, func() bool { return d.isCopy(s.Members, theirs) })
+	}
+}
+
+// giveUpUnless marks the store and ends the monitor, unless the witness turns out to be a copy. It does not wait.
+func (d *Daemon) giveUpUnless(mark raftstore.StaleMark, isCopy func() bool) {
+	if d.stale.Load() || d.judging.Swap(true) {
 		return
 	}
 	d.loop(func() {
 		defer d.judging.Store(false)
-		if d.isCopy(s.Members, theirs) || d.stale.Swap(true) {
+		if isCopy() || d.stale.Swap(true) {
 			return
 		}
 		// Its OSDs stay usable. They may have the only current copies, and refuse a map of another history themselves.
-		d.giveUpStore(raftstore.StaleMark{Witness: addr, Superseded: true}, 0)
+		d.giveUpStore(mark, 0)
 	})
 }
 

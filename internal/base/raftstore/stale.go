@@ -31,6 +31,8 @@ type StaleMark struct {
 	Voteless bool   `json:"voteless,omitempty"` // the witness has no vote, so nobody may be able to refill the store
 	// Superseded says that the monitor has gone on with voters that the cluster had replaced.
 	Superseded bool `json:"superseded,omitempty"`
+	// Restored says that the cluster's monitors have been restored from a backup since.
+	Restored bool `json:"restored,omitempty"`
 	// Served says that the monitor has led a cluster of its own since the image was taken. OSDs have booted in that.
 	Served bool    `json:"served"`
 	OSDs   []int32 `json:"osds,omitempty"`
@@ -44,6 +46,9 @@ func (m StaleMark) Damage(dir string) error {
 	}
 	if m.Superseded {
 		when = "before the cluster changed its monitors"
+	}
+	if m.Restored {
+		when = "before the monitors were restored"
 	}
 	if m.Served {
 		more = ". It has led a second cluster, and the writes made in that are dropped"

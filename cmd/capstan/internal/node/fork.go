@@ -11,11 +11,14 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/app/cluster/encryption"
 	"github.com/capstan-fs/capstan/internal/base/raftstore"
 	"github.com/capstan-fs/capstan/internal/base/secret"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	monserver "github.com/capstan-fs/capstan/mon/server"
+	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -135,6 +138,16 @@ func (s *server) lacksVerdict(seen clustermap.Growth) bool {
 	}
 	mark, err := raftstore.ReadStaleMark(s.monStore())
 	return err != nil || mark == nil || mark.Served && !s.forkSettled.Load()
+}
+
+// confirmRemoval fails if m would stop this server's monitor, and may be the map of a second quorum. That
+// monitor may be the one that the real quorum needs.
+func (s *server) confirmRemoval(ctx context.Context, m *clustermap.MonMap) error {
+	if _, listed := m.ByName(s.state.Name); listed || !s.state.Monitor {
+		return nil
+	}
+	self := msgr.Peer{Instance: connect.NewInstance(wire.KindTool, 0), Cluster: s.env.Conf.Cluster}
+	return monserver.ConfirmRemoval(ctx, monserver.Inquiry{Net: s.env.Net, Self: self, Name: s.state.Name, Dir: s.monStore(), Mons: m.Mons, Log: s.env.Log})
 }
 
 // awaitVerdict is false if ctx ended first.

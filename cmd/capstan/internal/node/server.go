@@ -217,6 +217,9 @@ func (s *server) run(ctx context.Context) error {
 		}
 		if m := mons.MonMap(); m == followed {
 			continue
+		} else if err := s.confirmRemoval(ctx, m); err != nil {
+			s.env.Log.Warn().Err(err).Msg("keeping this server's monitor, although a map leaves it out")
+			wait = 2 * time.Second
 		} else if err := errors.Join(s.follow(m), s.obey(ctx, mons)); errors.Is(err, errRetired) {
 			return err
 		} else if err != nil {
