@@ -21,6 +21,8 @@ type witnessTransport struct {
 	founder    *founderGuard
 	claim      func() []byte // see claim
 
+	isEstranged func(member string) bool
+
 	mu   sync.Mutex
 	last map[raft.ServerID]witness
 }

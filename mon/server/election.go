@@ -65,8 +65,15 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	if !t.abstention.mayStand() {
 		return errYielded
 	}
-	if err := t.askPreVote(id, to, req, resp); err != nil || !resp.Granted {
+	if err := t.askPreVote(id, to, req, resp); err != nil {
 		return err
+	}
+	// This request has no room for a claim, so an estranged monitor answers it. Raft would adopt its term.
+	if resp.Term > req.Term && t.isEstranged(string(id)) {
+		return errEstranged
+	}
+	if !resp.Granted {
+		return nil
 	}
 	return t.checkConsent(id, req)
 }

@@ -138,6 +138,22 @@ func (d *Daemon) estranged(s *wire.MonStanding) bool {
 	return d.lineage().estrangedFrom(d.lineageOf(s))
 }
 
+// isEstranged greets a member, and may wait for askTimeout. One that does not answer counts as of this cluster.
+func (d *Daemon) isEstranged(member string) bool {
+	var addrs []string
+	for _, in := range d.others() {
+		if in.Name == nameOf(member) {
+			addrs = append(addrs, in.Addr)
+		}
+	}
+	for _, s := range d.helloAll(addrs) {
+		if s.Member == member && d.estranged(s) {
+			return true
+		}
+	}
+	return false
+}
+
 // checkSuperseded ends one of several voters if s is of a leader whose history supersedes its own. It does not wait.
 func (d *Daemon) checkSuperseded(addr string, s *wire.MonStanding) {
 	if !s.Leads || votersIn(d.Quorum()) < 2 {

@@ -20,6 +20,9 @@ import (
 // The changes that the real cluster and the second one commit.
 const realChange, secondChange = 1, 100
 
+// manyElections is far more than the real monitors hold in a test.
+const manyElections = 1000
+
 // moveAfterImage takes an image of mon.a, and moves mon.c to d. The heir gets a snapshot.
 func moveAfterImage(t *testing.T) *fleet {
 	f := newFleet(t)
@@ -82,6 +85,17 @@ func (f *fleet) wantSuperseded(name string) {
 	}
 }
 
+// wantOwnTerm checks that no term of the second quorum has reached the monitors, which is how it would depose
+// their leader. Their own term may rise: two of three voters hold an election whenever one stalls for a lease.
+func (f *fleet) wantOwnTerm(names ...string) {
+	f.t.Helper()
+	for _, name := range names {
+		if term := f.up[name].RaftState().Term; term >= manyElections {
+			f.t.Errorf("mon.%s has taken the term %d from the second quorum", name, term)
+		}
+	}
+}
+
 // wantUnmoved watches for some election timeouts that the monitors go on without a change of the other side.
 func (f *fleet) wantUnmoved(foreign uint64, names ...string) {
 	f.t.Helper()
@@ -98,7 +112,7 @@ func (f *fleet) wantUnmoved(foreign uint64, names ...string) {
 }
 
 func TestAnImageAndARemovedMonitorGiveWayToTheRealQuorum(t *testing.T) {
-	for _, elections := range []uint64{0, 1000} { // so that their term is about the real one, or above it
+	for _, elections := range []uint64{0, manyElections} { // so that their term is about the real one, or above it
 		t.Run(fmt.Sprint("elections=", elections), func(t *testing.T) {
 			f := moveAfterImage(t)
 			f.serveSecondCluster(elections)
@@ -107,6 +121,7 @@ func TestAnImageAndARemovedMonitorGiveWayToTheRealQuorum(t *testing.T) {
 			leader := f.up[f.leaderAmong("b", "d")]
 			f.net.split()
 			f.wantSuperseded("a")
+			f.wantOwnTerm("b", "d")
 			if !leader.LastAnswer("a").IsZero() {
 				t.Error("the image has followed the real leader, with its own history")
 			}
@@ -119,7 +134,7 @@ func TestAnImageAndARemovedMonitorGiveWayToTheRealQuorum(t *testing.T) {
 // All have restarted, so that none has applied its log. Each of the two lists the other as a voter.
 func TestARealMonitorWithoutAQuorumElectsNoImage(t *testing.T) {
 	f := moveAfterImage(t)
-	f.serveSecondCluster(1000)
+	f.serveSecondCluster(manyElections)
 	f.stop("a")
 	f.stop("c")
 	f.start("a", "b")
@@ -127,6 +142,7 @@ func TestARealMonitorWithoutAQuorumElectsNoImage(t *testing.T) {
 	if f.up["a"].Leading() || f.up["b"].Leading() {
 		t.Fatal("the two histories have formed a quorum")
 	}
+	f.wantOwnTerm("b")
 	f.start("d")
 	f.wantSuperseded("a")
 	f.refill(realChange, secondChange)
@@ -134,7 +150,7 @@ func TestARealMonitorWithoutAQuorumElectsNoImage(t *testing.T) {
 
 func TestTwoHistoriesThatHaveBothChangedTheirVotersKeepTheirStores(t *testing.T) {
 	f := moveAfterImage(t)
-	f.serveSecondCluster(1000)
+	f.serveSecondCluster(manyElections)
 	f.command("mon rm b")
 	f.awaitOn(secondChange, "a", "c")
 	f.start("b", "d")
