@@ -32,6 +32,7 @@ type osdDelta struct {
 	DeferSplits bool           `wire:"optional,3"`
 	Losses      []Loss         `wire:"optional,4"` // all of them; none: as before
 	Eras        *eraList       `wire:"optional,7"` // nil: as before
+	FromMaker   uint64         `wire:"optional,7"` // the leadership that has made From; 0: unknown
 }
 
 // exceptionEdit replaces the exceptions of some CRUSH inputs.
@@ -54,7 +55,7 @@ func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	if changes.Losses || m.UsesCompression() {
 		level = wire.Level4
 	}
-	if slices.ContainsFunc(changes.PGs, func(pg wire.PGID) bool { return m.PGs[pg].Former != nil }) || len(m.Refusers()) > 0 || changes.Eras {
+	if slices.ContainsFunc(changes.PGs, func(pg wire.PGID) bool { return m.PGs[pg].Former != nil }) || m.mentionsRefusal() || changes.Eras {
 		level = wire.Level7
 	}
 	return m.EncodeChanges(changes, level)
@@ -68,6 +69,9 @@ func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
 	}
 	if level >= wire.Level4 && c.Losses {
 		d.Losses = m.Losses
+	}
+	if level >= wire.Level7 {
+		d.FromMaker = m.MadeBy(c.From).ID
 	}
 	if level >= wire.Level7 && c.Eras {
 		d.Eras = &eraList{Eras: m.Eras}
@@ -116,6 +120,9 @@ func (m *OSDMap) ApplyDelta(b []byte) (*OSDMap, error) {
 	}
 	if d.From != m.Epoch || d.To < d.From {
 		return nil, fmt.Errorf("osdmap delta %d..%d: the map here is %d", d.From, d.To, m.Epoch)
+	}
+	if m.Contradicts(d.From, d.FromMaker) {
+		return nil, fmt.Errorf("osdmap delta %d..%d: the map here is of another history", d.From, d.To)
 	}
 	n := m.Next()
 	n.Epoch, n.Cluster, n.Full, n.NearFull, n.LastGone = d.To, d.Cluster, d.Full, d.NearFull, d.LastGone

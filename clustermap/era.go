@@ -49,8 +49,8 @@ func (m *OSDMap) SetMaker(l Leadership) {
 	}
 }
 
-// contradicts reports whether the map knows that another leadership has made an epoch.
-func (m *OSDMap) contradicts(epoch wire.Epoch, leadership uint64) bool {
+// Contradicts reports whether the map knows that another leadership has made an epoch.
+func (m *OSDMap) Contradicts(epoch wire.Epoch, leadership uint64) bool {
 	known := m.MadeBy(epoch).ID
 	return known != 0 && leadership != 0 && known != leadership
 }
@@ -58,7 +58,7 @@ func (m *OSDMap) contradicts(epoch wire.Epoch, leadership uint64) bool {
 // ForkFrom returns the first epoch that is known to differ between the histories of two maps.
 func (m *OSDMap) ForkFrom(other *OSDMap) (first wire.Epoch, forked bool) {
 	for _, era := range slices.Concat(m.Eras, other.Eras) {
-		if m.contradicts(era.First, other.MadeBy(era.First).ID) && (!forked || era.First < first) {
+		if m.Contradicts(era.First, other.MadeBy(era.First).ID) && (!forked || era.First < first) {
 			first = era.First
 			forked = true
 		}

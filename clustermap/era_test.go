@@ -74,3 +74,17 @@ func TestErasReachOnlyPeersThatKnowThem(t *testing.T) {
 		}
 	}
 }
+
+// The real leader has not changed, so its delta has no eras by which the result could be told apart.
+func TestADeltaDoesNotFitTheSameEpochOfAnotherHistory(t *testing.T) {
+	image := led((&OSDMap{}).Clone(), 1)
+	base, second := led(image, 1), led(image, 2)
+	next := led(base, 1)
+	delta := next.EncodeChanges(next.ChangesSince(base), wire.Level7)
+	if _, err := base.ApplyDelta(delta); err != nil {
+		t.Fatal(err)
+	}
+	if m, err := second.ApplyDelta(delta); err == nil {
+		t.Errorf("the two histories are mixed: %+v", m)
+	}
+}

@@ -69,6 +69,9 @@ type OSD struct {
 	Reweight  uint32 // share of its PGs that it takes, crush.One being all; counts while In
 
 	RefusesMap bool `wire:"optional,7" json:",omitempty"` // see Refusers
+	// The epoch of its own maps when it refused, and the leadership that has made that. A boot clears both.
+	RefusedAt    wire.Epoch `wire:"optional,7" json:",omitempty"`
+	RefusedUnder uint64     `wire:"optional,7" json:",omitempty"`
 }
 
 // Member is an OSD with the store it had when it became in sync (rule R1).

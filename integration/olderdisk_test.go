@@ -117,7 +117,8 @@ func TestARestoreContinuesFromTheOSDThatRefusesTheMap(t *testing.T) {
 	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))
 }
 
-func TestAnOSDThatHasRunUnderAnOldMonitorIsNamedAndGivenUp(t *testing.T) {
+// withStrayOSD returns a cluster whose file "f" is new, and whose osd.2 has run under an image of the monitor.
+func withStrayOSD(t *testing.T) *harness.Cluster {
 	c := withOnePG(t)
 	aside := t.TempDir()
 	c.Stop()
@@ -135,7 +136,24 @@ func TestAnOSDThatHasRunUnderAnOldMonitorIsNamedAndGivenUp(t *testing.T) {
 		startDaemon(t, c, name)
 	}
 	refuses(t, c, []string{"histories differ"}, "osd", "--id", "2", "--data", filepath.Join(c.Dir, "osd.2"))
-	refuses(t, c, []string{"OSD_REFUSES_MAP", "has probably run under a monitor from an old image", "osd rm 2 --force"}, "health")
+	refuses(t, c, []string{"OSD_REFUSES_MAP", "has probably run under a monitor from an old image", "osd readmit 2 --yes"}, "health")
+	return c
+}
+
+func TestAnOSDThatHasRunUnderAnOldMonitorIsReadmitted(t *testing.T) {
+	c := withStrayOSD(t)
+	refuses(t, c, []string{"--yes"}, "osd", "readmit", "2")
+	refuses(t, c, []string{"has not refused"}, "osd", "readmit", "1", "--yes")
+	c.Must("osd", "readmit", "2", "--yes")
+	startDaemon(t, c, "osd.2")
+	c.AwaitClean()
+	m := c.Mount()
+	awaitRepaired(t, m+"/f", contentOfF("new"))
+	c.Unmount(m)
+}
+
+func TestAnOSDThatHasRunUnderAnOldMonitorIsNamedAndGivenUp(t *testing.T) {
+	c := withStrayOSD(t)
 	saysEventually(t, c, []string{"2 of 2 PGs with too few replicas"}, "status")
 	c.Must("osd", "rm", "2", "--force")
 	sh(t, c.Dir, `rm -r osd.2/store`)

@@ -71,6 +71,7 @@ var kinds = map[byte]func() Change{
 	62: func() Change { return &PGsReopen{} },
 	63: func() Change { return &dataPoolRemove{} },
 	64: func() Change { return &beginLeadership{} },
+	65: func() Change { return &osdReadmit{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

@@ -52,6 +52,7 @@ func (c *NoteOSD) apply(e *edit) error {
 	if c.provesLoss(e.old) {
 		o := e.old.OSD.OSDs[c.ID]
 		o.RefusesMap = true
+		o.RefusedAt, o.RefusedUnder = c.Refuses.Epoch, c.Refuses.MadeBy
 		e.osdMap().OSDs[c.ID] = o
 	}
 	if note := c.applyTo(e.old); note != e.old.noteOf(c.ID) {
@@ -69,7 +70,7 @@ func (c *NoteOSD) apply(e *edit) error {
 // their history (R14). The OSD may only have met a deposed leader, so the claim is checked.
 func (c *NoteOSD) provesLoss(s State) bool {
 	o, exists := s.OSD.OSDs[c.ID]
-	return exists && !o.RefusesMap && c.Refuses != nil && s.OSD.Lacks(*c.Refuses)
+	return exists && !o.RefusesMap && c.Refuses != nil && !o.ReadmittedFrom(*c.Refuses) && s.OSD.Lacks(*c.Refuses)
 }
 
 // applyTo returns the OSD's note after c. Reports about an earlier instance leave it as it is.

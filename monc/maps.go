@@ -43,6 +43,15 @@ func (c *Client) takeMaps(m *wire.MonMaps) error {
 	}
 	c.maps.mu.Lock()
 	defer c.maps.mu.Unlock()
+	if len(m.MonMap) > 0 { // first, since it is not sent again with the whole maps that an error asks for
+		if mm, err := clustermap.DecodeMonMap(m.MonMap); err == nil {
+			c.mon.Store(mm)
+			c.growth.follow(m.Voters)
+			if c.cfg.OnMonMap != nil {
+				c.cfg.OnMonMap(mm)
+			}
+		}
+	}
 	osd, fs := c.OSDMap(), c.FSMap()
 	first := osd == nil
 	if first {
@@ -66,15 +75,6 @@ func (c *Client) takeMaps(m *wire.MonMaps) error {
 	if len(m.FSMap) > 0 {
 		if nextFS, err = clustermap.DecodeFSMap(m.FSMap); err != nil {
 			return fmt.Errorf("monc: %w", err)
-		}
-	}
-	if len(m.MonMap) > 0 {
-		if mm, err := clustermap.DecodeMonMap(m.MonMap); err == nil {
-			c.mon.Store(mm)
-			c.growth.follow(m.Voters)
-			if c.cfg.OnMonMap != nil {
-				c.cfg.OnMonMap(mm)
-			}
 		}
 	}
 	if !osd.Cluster.IsZero() && nextOSD.Cluster != osd.Cluster {

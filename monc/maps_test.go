@@ -32,3 +32,16 @@ func TestAChangeThatDoesNotFitIsNotPassedOver(t *testing.T) {
 		t.Error(err, c.OSDMap().Epoch)
 	}
 }
+
+// A monitor sends its MonMap once on a connection, also if the client then asks for whole maps.
+func TestTheMonMapIsTakenBesideAChangeThatDoesNotFit(t *testing.T) {
+	c := &Client{}
+	c.maps.init()
+	mons := &clustermap.MonMap{Epoch: 3, Mons: []clustermap.MonInfo{{Name: "a", Addr: "mem:mon.a"}}}
+	if err := c.takeMaps(&wire.MonMaps{OSDBase: 5, OSDDelta: []byte{0}, MonMap: mons.Encode()}); err == nil {
+		t.Fatal("the change is taken")
+	}
+	if got := c.MonMap(); got == nil || got.Epoch != mons.Epoch {
+		t.Errorf("the MonMap is %+v", got)
+	}
+}

@@ -61,6 +61,7 @@ var exampleArgs = map[string]string{
 	"osd in":           "3",
 	"osd out":          "3",
 	"osd perf":         "",
+	"osd readmit":      "3 --yes",
 	"osd reweight":     "3 0.8",
 	"osd rm":           "3",
 	"osd tree":         "",

@@ -80,7 +80,7 @@ func root() *cobra.Command {
 	pg := monWords("pg", "Inspect and repair placement groups (PGs)", pgWords)
 	pg.AddCommand(scrubCmds()...)
 	osd.AddCommand(monWords("", "", osdWords).Commands()...)
-	osd.AddCommand(osdPerfCmd(), osdDrainCmd(), osdRemoveCmd(), osdAddCmd(), osdFsckCmd(), osdWipeCmd(), monWords("crush", "Edit the CRUSH hierarchy", crushWords))
+	osd.AddCommand(osdPerfCmd(), osdDrainCmd(), osdRemoveCmd(), osdReadmitCmd(), osdAddCmd(), osdFsckCmd(), osdWipeCmd(), monWords("crush", "Edit the CRUSH hierarchy", crushWords))
 	pg.AddCommand(pgQueryCmd())
 	pg.AddCommand(reviveCmds()...)
 	fs := monWords("fs", "Manage metadata ranks", fsWords)

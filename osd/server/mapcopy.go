@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -33,9 +35,16 @@ func (k *mapKeeper) checkMonitors(ctx context.Context) error {
 		if !errors.Is(err, fs.ErrNotExist) {
 			d.log.Warn().Err(err).Msg("replacing the copy of the maps")
 		}
-		return nil
+		saved = mapfile.Copy{}
 	}
 	if saved.Owner.UUID != d.store.UUID() { // the store was replaced, and its history has ended with it
+		saved = mapfile.Copy{}
+	}
+	m := d.mon.OSDMap()
+	if o := m.OSDs[d.cfg.ID]; o.UUID == d.store.UUID() && o.Readmitted() && (saved.OSD == nil || o.ReadmittedFrom(saved.OSD.Seen())) {
+		return d.disownHistory(ctx, m)
+	}
+	if saved.OSD == nil {
 		return nil
 	}
 	k.last = saved
@@ -45,6 +54,39 @@ func (k *mapKeeper) checkMonitors(ctx context.Context) error {
 		return err
 	}
 	return saved.CheckSuccessor(d.mon.OSDMap())
+}
+
+// disownHistory carries out `osd readmit` before the OSD boots. Until then the map asks for it, so the next
+// start repeats it after a crash.
+func (d *Daemon) disownHistory(ctx context.Context, m *clustermap.OSDMap) error {
+	d.log.Warn().Msg("readmitted: giving up the writes of the other history, and having all replicas refilled")
+	if err := osd.Disown(d.store, m, func(txns []*osd.Txn) error { return d.submitAll(ctx, txns) }); err != nil {
+		return fmt.Errorf("give up the other history: %w", err)
+	}
+	if err := os.Remove(d.cfg.MapsFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	// The core has had no map yet, so it has done nothing but load the logs.
+	core, err := osd.Open(d.coreConfig(), d.store, now())
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.core = core
+	return nil
+}
+
+// submitAll returns when the transactions are durable.
+func (d *Daemon) submitAll(ctx context.Context, txns []*osd.Txn) (err error) {
+	done := make(chan error, len(txns))
+	for _, t := range txns {
+		d.store.Submit(t, func(err error) { done <- err })
+	}
+	for range txns {
+		err = cmp.Or(err, <-done)
+	}
+	return cmp.Or(err, ctx.Err())
 }
 
 // follow passes the monitors' maps to the core. It stores them on a goroutine of its own, so that

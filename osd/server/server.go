@@ -151,12 +151,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 		addr = l.Addr().String()
 	}
 	d.self = msgr.Peer{Instance: inst, Addr: addr, Cluster: cfg.Cluster}
-	core := cfg.Core
-	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
-	core.StartFetches = d.startFetches
-	core.Computing = lean.WantSpare
-	core.AnnounceNs = int64(2 * time.Second)
-	if d.core, err = osd.Open(core, d.store, now()); err != nil {
+	if d.core, err = osd.Open(d.coreConfig(), d.store, now()); err != nil {
 		err = fmt.Errorf("%w; if a newer version has used this store, run that one, and otherwise replace the disk", err)
 		return nil, errors.Join(err, l.Close())
 	}
@@ -185,6 +180,15 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	}
 	keeper.follow()
 	return d, nil
+}
+
+func (d *Daemon) coreConfig() osd.Config {
+	core := d.cfg.Core
+	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = d.cfg.ID, d.self.Instance, d.stored, int64(d.cfg.Slow), msgr.Buffer
+	core.StartFetches = d.startFetches
+	core.Computing = lean.WantSpare
+	core.AnnounceNs = int64(2 * time.Second)
+	return core
 }
 
 // UUID is the store's.

@@ -97,7 +97,7 @@ func (c Copy) CheckSuccessor(m *clustermap.OSDMap) error {
 	if c.OSD == nil {
 		return nil
 	}
-	seen := wire.SeenInMap{Epoch: c.OSD.Epoch, MadeBy: c.OSD.MadeBy(c.OSD.Epoch).ID}
+	seen := c.OSD.Seen()
 	for _, id := range m.ChangesSince(c.OSD).PGs {
 		inPG := seen
 		inPG.PG = id

@@ -11,7 +11,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const dedupPrefix = "d/"
+// DedupPrefix begins the names of the stored dedup table.
+const DedupPrefix = "d/"
 
 // table is the dedup table (I5): the result of each operation that a client may still resend. It
 // is a function of the log. The store holds the table as of the log's tail, and each later entry
@@ -87,7 +88,7 @@ func (t *table) forget(blocked func(wire.Instance) bool) (keys []string) {
 }
 
 func dedupKey(i wire.Instance) string {
-	return fmt.Sprintf("%s%d.%d.%x", dedupPrefix, i.Kind, i.Num, i.Nonce)
+	return fmt.Sprintf("%s%d.%d.%x", DedupPrefix, i.Kind, i.Num, i.Nonce)
 }
 
 func (t *table) client(i wire.Instance) wire.DedupClient {
@@ -145,7 +146,7 @@ func (t *table) take(d *wire.DedupClient) error {
 func loadTable(kvs []wire.KV) (*table, error) {
 	t := newTable()
 	for _, kv := range kvs {
-		must.Holdf(strings.HasPrefix(kv.Key, dedupPrefix), "meta key %q", kv.Key)
+		must.Holdf(strings.HasPrefix(kv.Key, DedupPrefix), "meta key %q", kv.Key)
 		d := new(wire.DedupClient)
 		if err := wire.Unmarshal(kv.Val, d); err != nil {
 			return nil, fmt.Errorf("dedup table %q: %w", kv.Key, err)

@@ -72,7 +72,7 @@ func New(e *env.Env, pg wire.PGID, write func(t *Txn, seq uint64)) *Log {
 
 // Load takes the state that the store has. Meta reads the PG's named values by prefix.
 func (l *Log) Load(tail, committed wire.Version, entries []*Entry, meta func(string) []wire.KV) error {
-	base, err := loadTable(meta(dedupPrefix))
+	base, err := loadTable(meta(DedupPrefix))
 	if err != nil {
 		return err
 	}
@@ -208,7 +208,7 @@ func (l *Log) Cut(v wire.Version) *Txn {
 // transaction that does so in the store. After an error nothing has changed.
 func (l *Log) Restart(v wire.Version, dedup []wire.DedupClient) (*Txn, error) {
 	base := newTable()
-	t := &Txn{ResetLog: true, Trim: v, Committed: v, ClearMeta: dedupPrefix}
+	t := &Txn{ResetLog: true, Trim: v, Committed: v, ClearMeta: DedupPrefix}
 	for i := range dedup {
 		if err := base.take(&dedup[i]); err != nil {
 			return nil, err

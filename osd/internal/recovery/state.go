@@ -33,6 +33,9 @@ func (s state) kv() wire.KV {
 
 func isWhole(phase byte) bool { return phase != phaseFilling && phase != phaseSalvaged }
 
+// SalvagedKV is the stored value of a copy that nobody may trust before it is refilled or revived.
+func SalvagedKV() wire.KV { return state{phase: phaseSalvaged}.kv() }
+
 // Load takes the PG's stored values. It fails on one that it does not understand, because it
 // cannot tell then whether the copy is complete.
 func (l *Learner) Load(kvs []wire.KV) error {

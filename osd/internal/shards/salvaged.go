@@ -9,6 +9,9 @@ import (
 // The value is a version byte, followed by a bitmap of the PGs whose primaries have done that.
 const SalvagedKey = "salvaged"
 
+// SalvagedKV is that value before any PG has been audited.
+func SalvagedKV() wire.KV { return wire.KV{Key: SalvagedKey, Val: []byte{1}} }
+
 // auditedBit returns the place of a PG in that value.
 func auditedBit(pg wire.PGID) (index int, mask byte) { return 1 + int(pg.Num/8), 1 << (pg.Num % 8) }
 

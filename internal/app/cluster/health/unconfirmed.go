@@ -15,7 +15,7 @@ import (
 // refusesMap reports whether an OSD has seen changes that the monitors' map lacks. Before an upgrade is
 // finalized, only its note says so.
 func refusesMap(o clustermap.OSD, note mon.OSDNote) bool {
-	return o.RefusesMap || !o.Up && strings.Contains(note.StartError, mapfile.BehindText)
+	return o.RefusesMap || !o.Up && !o.Readmitted() && strings.Contains(note.StartError, mapfile.BehindText)
 }
 
 // awaitedWarnings names the OSDs that may have newer data than the running ones (R13, R14).
@@ -46,8 +46,9 @@ func refusalWarning(id wire.OSDID, note mon.OSDNote) Warning {
 		evidence = "; " + name + " says: " + cause
 	}
 	do := fmt.Sprintf("keep its disk and all others, and find out which server has come back from an image or an old copy; "+
-		"if it is the server of osd.%[1]d, `capstan osd rm %[1]d --force` gives up what only that OSD has; "+
-		"if it is another, stop all servers, and use `capstan mon restore` with the file `maps` of osd.%[1]d", id)
+		"if it is the server of osd.%[1]d, or one under whose monitor osd.%[1]d has run, "+
+		"`capstan osd readmit %[1]d --yes` gives up the writes of that history, and keeps the older data; "+
+		"if the present monitors have gone back, stop all servers, and use `capstan mon restore` with the file `maps` of osd.%[1]d", id)
 	return warn("OSD_REFUSES_MAP", name, do,
 		"%s and the monitors have different histories, and each side may have writes that the other lacks%s", name, evidence)
 }
