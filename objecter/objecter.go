@@ -394,7 +394,7 @@ func (o *Objecter) sendOp(q *op) {
 		flags |= wire.OSDExisting
 	}
 	m := wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket,
-		Keep: q.opt.Keep, Snap: q.opt.Snap, Other: q.opt.Other, Shard: q.shard, After: q.after()}
+		Keep: q.opt.Keep, Snap: q.opt.Snap, Other: q.opt.Other, Shard: q.shard, After: q.after(), MadeBy: o.m.Seen().MadeBy}
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
 	}
@@ -414,7 +414,9 @@ func (o *Objecter) newMap(m *clustermap.OSDMap) {
 	}
 	old := o.m
 	o.m = m
-	if m.IsBlocklisted(o.cfg.Self.Instance) || old.Epoch != 0 && m.MissedFence(old.Epoch) {
+	// What other monitors have granted this instance, such as a rank, does not hold in this history.
+	forked := m.Contradicts(old.Epoch, old.Seen().MadeBy)
+	if forked || m.IsBlocklisted(o.cfg.Self.Instance) || old.Epoch != 0 && m.MissedFence(old.Epoch) {
 		o.fence()
 		return
 	}

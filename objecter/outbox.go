@@ -67,6 +67,9 @@ func (a *attempt) send(c *msgr.Conn) error {
 	if q.opt.Tickets != nil {
 		a.msg.Ticket = cmp.Or(q.opt.Tickets.Ticket(q.obj), a.msg.Ticket)
 	}
+	if c.Level() < wire.Level7 {
+		a.msg.MadeBy = 0
+	}
 	var few [4][]byte
 	data := few[:0]
 	for i := range q.ops {

@@ -98,7 +98,7 @@ func (o *OSD) start(q *op) {
 		o.wantEpoch(m.Epoch)
 		return
 	}
-	if o.missedFence(q) {
+	if o.missedFence(q) || o.ofOtherHistory(q) {
 		o.reply(q, &wire.OSDReply{Status: wire.OSDBlocklisted})
 		return
 	}
@@ -151,6 +151,11 @@ func (o *OSD) start(q *op) {
 // missedFence reports whether an op was sent under a map below the fence floor.
 func (o *OSD) missedFence(q *op) bool {
 	return o.env.Map.MissedFence(cmp.Or(q.msg.MapEpoch, q.msg.Epoch))
+}
+
+// ofOtherHistory reports whether an op was sent under a map of other monitors (R14).
+func (o *OSD) ofOtherHistory(q *op) bool {
+	return o.env.Map.Contradicts(cmp.Or(q.msg.MapEpoch, q.msg.Epoch), q.msg.MadeBy)
 }
 
 // enqueue runs the op now, or behind those that wait for the same object: otherwise a stream

@@ -134,6 +134,8 @@ type OSDOp struct {
 	// After is the sender's previous change of Object, if that has no answer yet. The primary answers
 	// OSDWrong unless it has logged that one.
 	After Tid `wire:"optional,5"`
+
+	MadeBy uint64 `wire:"optional,7"` // the leadership that has made the sender's map; 0: unknown
 }
 
 // OSDStatus says whether an OSDReply is the answer of the operation.

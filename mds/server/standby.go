@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,7 +76,10 @@ func (d *Daemon) followRank(rank wire.Rank) {
 		defer close(f.done)
 		for ctx.Err() == nil {
 			pause := followPause
-			if err := d.catchUp(ctx, f, 0); err != nil && ctx.Err() == nil {
+			if err := d.catchUp(ctx, f, 0); errors.Is(err, objecter.ErrBlocklisted) {
+				d.lost(err) // after a second quorum, the monitors do not know that it is fenced
+				return
+			} else if err != nil && ctx.Err() == nil {
 				d.log.Warn().Err(err).Int32("rank", int32(rank)).Msg("cannot follow the journal")
 				pause = followRetry
 			}
