@@ -139,8 +139,8 @@ func TestWritesSurviveACrashAtAnyMoment(t *testing.T) {
 		c.restartTogether(c.activeMDS())
 		s.expectAll(peer)
 		for _, m := range s.files {
-			if m.mtime != nil && peer.describe(m.name).Attr.Mtime != *m.mtime {
-				c.Errorf("%s has the mtime %v, want %v", m.name, peer.describe(m.name).Attr.Mtime, *m.mtime)
+			if m.mtime != nil && peer.describe(m.name).Mtime != *m.mtime {
+				c.Errorf("%s has the mtime %v, want %v", m.name, peer.describe(m.name).Mtime, *m.mtime)
 			}
 		}
 	})

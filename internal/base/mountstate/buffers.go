@@ -64,6 +64,8 @@ func (b *Block) find(from uint64, valid bool) uint64 {
 	return blockBytes
 }
 
+func (b *Block) empty() bool { return b.find(0, true) == blockBytes }
+
 // Buffers keeps a copy of the data that programs have written and that the OSDs may lack. A successor
 // writes it again.
 type Buffers struct {
@@ -87,6 +89,10 @@ func (t *Buffers) open(ino wire.Ino) *FileBuffer {
 func (t *Buffers) Inherited() map[wire.Ino]*FileBuffer {
 	files := map[wire.Ino]*FileBuffer{}
 	for _, b := range t.blocks.All() {
+		if b.empty() { // the process died just after it had added the block, or before it removed it
+			t.blocks.Remove(b)
+			continue
+		}
 		if files[b.Ino] == nil {
 			files[b.Ino] = t.open(b.Ino)
 		}
@@ -145,7 +151,7 @@ func (f *FileBuffer) Forget(off, end uint64) {
 		start := off - off%blockBytes
 		if b := f.blocks[start]; b != nil {
 			b.mark(off-start, min(end-start, blockBytes), false)
-			if b.find(0, true) == blockBytes {
+			if b.empty() {
 				f.remove(b)
 			}
 		}

@@ -73,3 +73,12 @@ func TestTrimFreesTheBlocksOnlyOfAnIdleMount(t *testing.T) {
 		t.Error("an idle mount keeps the memory")
 	}
 }
+
+// A buffer without data would never land, and a revoke would wait for it for ever.
+func TestSuccessorIgnoresABlockWithoutBytes(t *testing.T) {
+	s := keepingState(t)
+	s.OpenBuffer(7).block(0)
+	if !successorOf(t, s).Buffers.Inherited()[7].Empty() {
+		t.Error("the successor has a buffer")
+	}
+}
