@@ -162,7 +162,15 @@ func TestLazyWritesToASharedFileSurviveACrash(t *testing.T) {
 		}
 		r.crash()
 		c.must(theirs.write([]byte("THEIRS"), 0))
-		r.resume()()
+		finish := r.resume()
+		for osd := range 3 {
+			c.net.setDelay(r.host, fmt.Sprint("osd.", osd), 50*time.Millisecond)
+		}
+		finish()
+		c.must(r.call(r.BeforeUnlock))
+		if r.state.BufferedBytes() != 0 {
+			c.Error("an unlock does not wait for the inherited writes")
+		}
 		r.expectNoLoss()
 		peer.expect("f", []byte("THEIRSours"))
 	})

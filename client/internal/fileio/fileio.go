@@ -23,6 +23,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/usage"
 	"github.com/capstan-fs/capstan/client/internal/writeback"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -184,9 +185,18 @@ func buffersShared(in *inode.Inode) bool {
 	return in.Buffer != nil && !in.Cap.Implemented().Has(caps.FileBuffer) && in.Cap.Region() == nil
 }
 
+// InheritBuffer takes over what a crashed process had buffered under the given caps. Without Fb those writes may
+// have been lazy, although no handle of this process is.
+func (f *Files) InheritBuffer(in *inode.Inode, left *mountstate.FileBuffer, held caps.Bits) {
+	if !left.Empty() && !held.Has(caps.FileBuffer) {
+		f.usedLazy.Store(true)
+	}
+	f.Data.Inherit(in, left)
+}
+
 // BeforeClose stores the lazy writes to a handle's file.
 func (f *Files) BeforeClose(o *op.Op, h *inode.Handle) error {
-	if !h.Lazy || !buffersShared(h.Inode) {
+	if !h.Write || !buffersShared(h.Inode) {
 		return nil
 	}
 	return f.Data.Settle(o, h.Inode)

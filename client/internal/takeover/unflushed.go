@@ -143,7 +143,7 @@ func (r *Resumption) restoreUnflushed() (restored []*inode.Inode) {
 		}
 		r.Caps.MoveTo(f.in, f.rank)
 		f.in.InheritLayout(f.grant)
-		r.Files.Data.Inherit(f.in, f.data)
+		r.Files.InheritBuffer(f.in, f.data, f.grant.Cap.Pending)
 		f.in.RestoreUnflushed(f.writers)
 		restored = append(restored, f.in)
 	}
