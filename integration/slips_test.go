@@ -197,6 +197,7 @@ var slips = map[string][]slip{
 	"osd down":     {refused("9", "no OSD")},
 	"osd drain":    {refused("9", "9")},
 	"osd out":      {refused("9", "no OSD"), refused("0 1", `"1" is unexpected`)},
+	"osd readmit":  {refused("0", "add --yes"), refused("0 --yes", "has not refused the map")},
 	"osd reweight": {refused("0 50", "from 0 to 1")},
 	"osd rm":       {refused("0", "osd drain 0")},
 	"osd wipe":     {refused("f --yes", "not a block device")},

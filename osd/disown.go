@@ -34,6 +34,10 @@ func Disown(st Store, m *clustermap.OSDMap, commit func([]*Txn) error) error {
 			marks = append(marks, &Txn{PG: id, Meta: []wire.KV{shards.SalvagedKV()}})
 		case splitFurther && defers && s.Splitting(id):
 			return fmt.Errorf("pg %v is still being split: start the OSD again", id)
+		case pgNum > 0 && id.Num >= pgNum && len(st.ListObjects(id, "", 1)) > 0:
+			// A split has moved objects there, and those from before the fork may have no other copy.
+			return fmt.Errorf("pg %v has objects, but only the other monitors have split its pool: raise the pg_num of %q to %d",
+				id, m.Pools[id.Pool].Name, max(DividedFor(st, id), 2*pgNum))
 		case id.Num >= pgNum: // only the other history has this PG
 			marks = append(marks, &Txn{PG: id, RemovePG: true})
 		default:

@@ -1,7 +1,9 @@
 package osd
 
 import (
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/osd/internal/shards"
@@ -64,5 +66,18 @@ func TestDisownKeepsShardsAndUndoesASplit(t *testing.T) {
 	}
 	if slices.Contains(st.PGs(), child) || DividedFor(st, testPG) != pgNum {
 		t.Errorf("the store has %v, divided for %d", st.PGs(), DividedFor(st, testPG))
+	}
+}
+
+func TestDisownDeletesNoObjectThatASplitHasMoved(t *testing.T) {
+	m := testMap(1, 1, 0, 0, 1, 2)
+	pgNum := m.Pools[testPG.Pool].PGNum
+	st := newTrio(t).stores[0].Image()
+	st.Submit(&Txn{PG: wire.PGID{Pool: testPG.Pool, Num: pgNum}, Meta: []wire.KV{pgNumKV(2 * pgNum)},
+		Objs: []ObjTxn{{Name: "old", Version: wire.Version{Interval: 1, N: 7}}}}, func(error) {})
+	st.Commit(-1)
+	err := Disown(st, m, func([]*Txn) error { return errors.New("the store was changed") })
+	if err == nil || !strings.Contains(err.Error(), "pg_num") {
+		t.Errorf("got %v, want the advice to split the pool", err)
 	}
 }
