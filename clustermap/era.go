@@ -55,6 +55,12 @@ func (m *OSDMap) Contradicts(epoch wire.Epoch, leadership uint64) bool {
 	return known != 0 && leadership != 0 && known != leadership
 }
 
+// Diverges reports whether two maps are known to be of different histories, whichever is ahead.
+func (m *OSDMap) Diverges(other *OSDMap) bool {
+	common := min(m.Epoch, other.Epoch)
+	return m.Contradicts(common, other.MadeBy(common).ID)
+}
+
 // ForkFrom returns the first epoch that is known to differ between the histories of two maps.
 func (m *OSDMap) ForkFrom(other *OSDMap) (first wire.Epoch, forked bool) {
 	for _, era := range slices.Concat(m.Eras, other.Eras) {

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // withOnePG returns a cluster of three OSDs whose file "f" is old.
@@ -76,6 +78,7 @@ func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
 	saysEventually(t, c, []string{"2 PGs have gone on with only restarted OSDs, and osd.1 may have"}, "status")
 	refuses(t, c, []string{"newest copy of 2 PGs", "--force"}, "osd", "rm", "1")
 	saysEventually(t, c, []string{"osd.1 may have newer data", "a repair could destroy"}, "fsck", "--repair")
+	saysEventually(t, c, []string{"osd.1 may have newer data", "Remove none before"}, "fsck")
 
 	newer := startDaemon(t, c, "osd.1")
 	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.1 --yes`"}, 2), "status")
@@ -115,6 +118,55 @@ func TestARestoreContinuesFromTheOSDThatRefusesTheMap(t *testing.T) {
 	c.Start()
 	c.AwaitClean()
 	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))
+}
+
+// A current OSD boots under an old monitor if it has seen no later map than the image has.
+func TestNoRevivalPrefersOneReadmittedOSDToAnother(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "4", "--osd-size", "64MiB", "--pg-num-data", "1", "--pg-num-meta", "1"))
+	c.Must("osd", "drain", "3")
+	rewriteF(t, c, "old")
+	images, backup := t.TempDir(), t.TempDir()+"/backup"
+	for _, name := range []string{"mon.a", "osd.0", "osd.1"} {
+		pid := c.Proc(name).PID
+		stopProcess(t, pid)
+		sh(t, c.Dir, `cp -a "$1" "$2"`, name, images)
+		must(t, syscall.Kill(pid, syscall.SIGCONT))
+	}
+	rewriteF(t, c, "new")
+	c.Kill("osd.2", "osd.0", "osd.1", "mds.a")
+	saysEventually(t, c, []string{"osd.0    DOWN", "osd.1    DOWN", "osd.2    DOWN"}, "status")
+	c.Stop()
+	sh(t, c.Dir, `rm -r mon.a osd.0 osd.1; mv "$1"/* .`, images)
+
+	stops := []func(){startDaemon(t, c, "mon.a")}
+	refuses(t, c, []string{"lacks changes"}, "osd", "--id", "3", "--data", filepath.Join(c.Dir, "osd.3"))
+	for _, name := range []string{"osd.0", "osd.1", "osd.2"} {
+		stops = slices.Insert(stops, 0, startDaemon(t, c, name))
+		testkit.Await(t, name+" stores the map", func() bool {
+			stored, err := mapfile.ReadCopy(filepath.Join(c.Dir, name, mapfile.Name))
+			return err == nil && len(stored.OSD.Refusers()) > 0
+		})
+	}
+	c.Must("mon", "backup", backup)
+	stopAll(stops...)
+	must(t, os.RemoveAll(filepath.Join(c.Dir, "mon.a")))
+	c.Must("mon", "restore", backup, "--data", filepath.Join(c.Dir, "mon.a"))
+
+	for _, name := range []string{"mon.a", "osd.0", "osd.1", "osd.2", "osd.3", "mds.a"} {
+		startDaemon(t, c, name)
+	}
+	saysEventually(t, c, slices.Repeat([]string{"has lost a part of it"}, 2), "status")
+	saysEventually(t, c, []string{"osd.2", "PART"}, "pg", "copies", "2.0")
+	for _, older := range []string{"osd.0", "osd.3"} { // the second may still have its whole copy from before the drain
+		refuses(t, c, []string{"left out"}, "pg", "revive", "all", older, "--yes")
+	}
+	refuses(t, c, []string{"osd.2 MAY BE NEWER"}, "pg", "revive", "2.0", "osd.0")
+	c.Must("pg", "revive", "all", "osd.2", "--uncompared", "--yes")
+	c.AwaitClean()
+	m := c.Mount()
+	awaitRepaired(t, m+"/f", contentOfF("new"))
+	c.Must("damage", "accept", "--all")
+	c.Unmount(m)
 }
 
 // withStrayOSD returns a cluster whose file "f" is new, and whose osd.2 has run under an image of the monitor.

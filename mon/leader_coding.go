@@ -23,11 +23,12 @@ func (l *Leader) codingOf(pg wire.PGID) *wire.CodingStat {
 	return &report
 }
 
-// firstCoded returns the first coded PG whose report is incomplete, or matches.
-func (l *Leader) firstCoded(match func(*wire.CodingStat) bool) (wire.PGID, *wire.CodingStat) {
+// firstCoded returns the first coded PG whose report is incomplete, or matches. It passes over the PGs
+// that await the OSD given up, whose reports may stem from an older copy. Its removal must be able to end that wait.
+func (l *Leader) firstCoded(givenUp wire.OSDID, match func(*wire.CodingStat) bool) (wire.PGID, *wire.CodingStat) {
 	if m := l.state.OSD; m.UsesCoding() {
 		for _, pg := range m.PGIDs() {
-			if s := l.codingOf(pg); s != nil && (!s.Counted || match(s)) {
+			if s := l.codingOf(pg); s != nil && (!s.Counted || match(s)) && !m.Awaits(m.PGs[pg], givenUp) {
 				return pg, s
 			}
 		}
@@ -42,12 +43,14 @@ func holdsAny(s *wire.CodingStat, osds []wire.OSDID) bool {
 // CheckShards refuses a change that gives up OSDs whose shards are still needed.
 func (l *Leader) CheckShards(c Change) error {
 	var osds []wire.OSDID
+	givenUp := wire.NoOSD
 	// The OSDs to be removed are down. Their shards can be rebuilt, unless too few others are up.
 	needs := func(s *wire.CodingStat) bool { return holdsAny(s, osds) && s.SpareOSDs < 0 }
 	advice := "start the OSDs that are down, or remove the files that `capstan fsck` names"
 	switch c := c.(type) {
 	case *OSDRemove:
 		osds = []wire.OSDID{c.ID}
+		givenUp = c.ID
 	case *ServerRemove:
 		osds = l.state.osdsOf(c.Name)
 		if err := l.checkNotAwaited(osds); err != nil {
@@ -60,7 +63,7 @@ func (l *Leader) CheckShards(c Change) error {
 	if len(osds) == 0 {
 		return nil
 	}
-	switch pg, s := l.firstCoded(needs); {
+	switch pg, s := l.firstCoded(givenUp, needs); {
 	case s == nil:
 		return nil
 	case !s.Counted:

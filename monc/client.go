@@ -349,7 +349,7 @@ func (c *Client) subscribe(conn *msgr.Conn) { _ = conn.SendNow(0, c.subscription
 func (c *Client) subscription() *wire.MonSubscribe {
 	m := &wire.MonSubscribe{}
 	if o := c.OSDMap(); o != nil {
-		m.OSDEpoch = o.Epoch
+		m.OSDEpoch, m.MadeBy = o.Epoch, o.Seen().MadeBy
 	}
 	if f := c.FSMap(); f != nil {
 		m.FSEpoch = f.Epoch

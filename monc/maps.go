@@ -37,6 +37,7 @@ func (c *Client) OnMaps(f func(*clustermap.OSDMap, *clustermap.FSMap)) {
 
 // takeMaps brings the maps up to date with what a monitor sent; older ones are ignored, for
 // a monitor that has just become leader may still send what an earlier one sent before.
+// Maps of another history are taken whatever their epochs, so that their users can stop (R14).
 func (c *Client) takeMaps(m *wire.MonMaps) error {
 	if o, ok := c.cfg.Net.(mapObserver); ok { // also when the other maps are unusable: keys are sent once
 		defer func() { o.ObserveMaps(m.Keys, c.mon.Load()) }()
@@ -80,10 +81,11 @@ func (c *Client) takeMaps(m *wire.MonMaps) error {
 	if !osd.Cluster.IsZero() && nextOSD.Cluster != osd.Cluster {
 		return fmt.Errorf("monc: map of cluster %v, this process belongs to %v", nextOSD.Cluster, osd.Cluster)
 	}
-	if nextOSD.Epoch < osd.Epoch {
+	sameHistory := !nextOSD.Diverges(osd)
+	if sameHistory && nextOSD.Epoch < osd.Epoch {
 		nextOSD = osd
 	}
-	if nextFS.Epoch < fs.Epoch {
+	if sameHistory && nextFS.Epoch < fs.Epoch {
 		nextFS = fs
 	}
 	if nextOSD == osd && nextFS == fs && !first {

@@ -45,3 +45,22 @@ func TestTheMonMapIsTakenBesideAChangeThatDoesNotFit(t *testing.T) {
 		t.Errorf("the MonMap is %+v", got)
 	}
 }
+
+func TestEarlierMapsAreTakenOnlyFromAnotherHistory(t *testing.T) {
+	c := &Client{}
+	c.maps.init()
+	for _, step := range []struct {
+		leader     uint64
+		sent, want wire.Epoch
+	}{{1, 50, 50}, {1, 40, 50}, {2, 40, 40}} {
+		osds, fs := (&clustermap.OSDMap{}).Clone(), (&clustermap.FSMap{}).Clone()
+		osds.Epoch, fs.Epoch = step.sent, step.sent
+		osds.Eras = []clustermap.Era{{First: 10, Leadership: clustermap.Leadership{ID: step.leader}}}
+		if err := c.takeMaps(&wire.MonMaps{OSDFull: osds.Seal().Encode(), FSMap: fs.Encode()}); err != nil {
+			t.Fatal(err)
+		}
+		if c.OSDMap().Epoch != step.want || c.FSMap().Epoch != step.want {
+			t.Errorf("after %+v, the epochs are %d and %d", step, c.OSDMap().Epoch, c.FSMap().Epoch)
+		}
+	}
+}

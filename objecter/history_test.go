@@ -10,6 +10,12 @@ import (
 
 // A write that has waited in a second cluster must not be sent again to the real one.
 func TestAMapOfAnotherHistoryEndsTheObjecter(t *testing.T) {
+	t.Run("ahead", func(t *testing.T) { meetOtherHistory(t, 4) })
+	t.Run("level", func(t *testing.T) { meetOtherHistory(t, 3) })
+	t.Run("behind", func(t *testing.T) { meetOtherHistory(t, 2) })
+}
+
+func meetOtherHistory(t *testing.T, otherEpoch wire.Epoch) {
 	o, maps, osds := setup(t)
 	show := func(epoch wire.Epoch, leadership uint64) {
 		m := mapOf(epoch, 1, 0)
@@ -26,7 +32,7 @@ func TestAMapOfAnotherHistoryEndsTheObjecter(t *testing.T) {
 	if len(done) > 0 {
 		t.Fatalf("ended under a later map of its own history: %v", <-done)
 	}
-	show(4, 8)
+	show(otherEpoch, 8)
 	if len(done) == 0 || !errors.Is(<-done, ErrBlocklisted) {
 		t.Error("the operation goes on")
 	}

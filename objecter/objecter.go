@@ -408,15 +408,14 @@ func (o *Objecter) sendOp(q *op) {
 // newMap aims every open op again whose primary or interval changed, in tid order.
 func (o *Objecter) newMap(m *clustermap.OSDMap) {
 	o.mu.Lock()
-	if o.closed || m == nil || m.Epoch <= o.m.Epoch {
+	if o.closed || m == nil || m.Epoch <= o.m.Epoch && !m.Diverges(o.m) {
 		o.mu.Unlock()
 		return
 	}
 	old := o.m
 	o.m = m
 	// What other monitors have granted this instance, such as a rank, does not hold in this history.
-	forked := m.Contradicts(old.Epoch, old.Seen().MadeBy)
-	if forked || m.IsBlocklisted(o.cfg.Self.Instance) || old.Epoch != 0 && m.MissedFence(old.Epoch) {
+	if m.Diverges(old) || m.IsBlocklisted(o.cfg.Self.Instance) || old.Epoch != 0 && m.MissedFence(old.Epoch) {
 		o.fence()
 		return
 	}

@@ -1,21 +1,27 @@
 package osd
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
+	"reflect"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/wire"
 )
 
+func commitAll(st *MemStore, txns []*Txn) {
+	for _, txn := range txns {
+		st.Submit(txn, func(error) {})
+	}
+	st.Commit(-1)
+}
+
 func disown(t *testing.T, st *MemStore) {
 	err := Disown(st, testMap(1, 1, 0, 0, 1, 2), func(txns []*Txn) error {
-		for _, txn := range txns {
-			st.Submit(txn, func(error) {})
-		}
-		st.Commit(-1)
+		commitAll(st, txns)
 		return nil
 	})
 	if err != nil {
@@ -69,15 +75,59 @@ func TestDisownKeepsShardsAndUndoesASplit(t *testing.T) {
 	}
 }
 
-func TestDisownDeletesNoObjectThatASplitHasMoved(t *testing.T) {
+func TestDisownMergesASplitBackWhereverItCrashes(t *testing.T) {
 	m := testMap(1, 1, 0, 0, 1, 2)
 	pgNum := m.Pools[testPG.Pool].PGNum
-	st := newTrio(t).stores[0].Image()
-	st.Submit(&Txn{PG: wire.PGID{Pool: testPG.Pool, Num: pgNum}, Meta: []wire.KV{pgNumKV(2 * pgNum)},
-		Objs: []ObjTxn{{Name: "old", Version: wire.Version{Interval: 1, N: 7}}}}, func(error) {})
-	st.Commit(-1)
-	err := Disown(st, m, func([]*Txn) error { return errors.New("the store was changed") })
-	if err == nil || !strings.Contains(err.Error(), "pg_num") {
-		t.Errorf("got %v, want the advice to split the pool", err)
+	child := wire.PGID{Pool: testPG.Pool, Num: pgNum + testPG.Num}
+	var pairs []wire.KV
+	for i := range 200 { // several parts
+		pairs = append(pairs, wire.KV{Key: fmt.Sprintf("%03d", i), Val: bytes.Repeat([]byte{byte(i)}, 60_000)})
+	}
+	version := wire.Version{Interval: 1, N: 7}
+	for commits, done := 0, false; !done; commits++ {
+		st := newTrio(t).stores[0].Image()
+		st.Submit(&Txn{PG: child, Meta: []wire.KV{pgNumKV(2 * pgNum)}, Objs: []ObjTxn{
+			{Name: "dir", Version: version, Muts: []wire.ObjOp{{Kind: wire.ObjOmapSet, Pairs: pairs}}},
+			{Name: "file", Version: version, Muts: []wire.ObjOp{{Kind: wire.ObjWrite, DataLen: 4, Data: []byte("data")}}},
+		}}, func(error) {})
+		st.Commit(-1)
+		left := commits
+		done = Disown(st, m, func(txns []*Txn) error {
+			if left--; left < 0 {
+				return errors.New("a crash")
+			}
+			commitAll(st, txns)
+			return nil
+		}) == nil
+		disown(t, st)
+
+		got, _, err := st.OmapRange(testPG, "dir", "", len(pairs)+1)
+		if err != nil || !reflect.DeepEqual(got, pairs) {
+			t.Errorf("after %d commits, the omap has %d pairs: %v", commits, len(got), err)
+		}
+		data := make([]byte, 4)
+		if _, err := st.Read(testPG, "file", 0, data); err != nil || string(data) != "data" || slices.Contains(st.PGs(), child) {
+			t.Errorf("after %d commits, the store has %v, and the file %q: %v", commits, st.PGs(), data, err)
+		}
+	}
+}
+
+func TestTwoDisownedCopiesNeverLookAlike(t *testing.T) {
+	w := newTrio(t)
+	w.put("o", "data")
+	first, second := w.stores[0].Image(), w.stores[1].Image()
+	disown(t, first)
+	disown(t, second)
+	a, _ := first.Stat(testPG, "o")
+	if b, _ := second.Stat(testPG, "o"); a.Version == b.Version {
+		t.Errorf("both have the version %v, so neither would be refilled from the other", a.Version)
+	}
+}
+
+func TestDisownFreesTheShardsOfAPoolThatTheMapLacks(t *testing.T) {
+	hidden := shards.PG(testPG.Pool + 7)
+	w := afterOtherHistory(t, &Txn{PG: hidden, Objs: []ObjTxn{{Name: "shard", Version: wire.Version{Interval: 1, N: 7}}}})
+	if slices.Contains(w.stores[0].PGs(), hidden) {
+		t.Error("the shards stay")
 	}
 }

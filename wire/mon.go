@@ -61,6 +61,8 @@ type MonSubscribe struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	OSDEpoch Epoch
 	FSEpoch  Epoch
+
+	MadeBy uint64 `wire:"optional,7"` // the leadership that has made OSDEpoch; 0: unknown
 }
 
 // MonMaps carries the newest maps, encoded by clustermap: the OSDMap whole or as what

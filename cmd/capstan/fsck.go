@@ -98,6 +98,10 @@ func runFsck(cmd *cobra.Command, f *confFlags, opt repair.FsckOptions, memory st
 	}
 	meter := newMeter(cmd.ErrOrStderr())
 	opt.Progress = meter.show
+	opt.Warn = func(text string) {
+		meter.end()
+		warnf(cmd, "%s", text)
+	}
 	rep, undone, err := repair.Fsck(cmd.Context(), env, opt)
 	meter.end()
 	if err != nil {

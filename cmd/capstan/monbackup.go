@@ -71,6 +71,11 @@ All monitors must be stopped. See docs/guides/backup.md.`,
 			if len(missing) > 0 {
 				text += fmt.Sprintf("warning: writes that only %s had are lost; run `capstan fsck`\n", strings.Join(missing, ", "))
 			}
+			for _, id := range state.OSD.OSDIDs() {
+				if state.OSD.OSDs[id].Readmitted() {
+					text += fmt.Sprintf("warning: osd.%d has run under other monitors, and gives up those writes when it starts\n", id)
+				}
+			}
 			if state.Keys != nil {
 				text += "keys are as in the backup: revoke again those revoked since, and replace those created since\n"
 			}

@@ -17,7 +17,7 @@ import (
 // reviveCmds are `pg copies` and `pg revive`.
 func reviveCmds() []*cobra.Command {
 	var f, g confFlags
-	var asJSON, listJSON, yes bool
+	var asJSON, listJSON, uncompared, yes bool
 	copies := &cobra.Command{Use: "copies PG", Short: "List the copies of a PG on all running OSDs", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			env, err := f.tool()
@@ -50,7 +50,7 @@ revives every such PG for which OSD has the newest complete copy.`,
 				return err
 			}
 			if args[0] == "all" {
-				list, err := repair.ReviveAll(cmd.Context(), env, wire.OSDID(id), yes)
+				list, err := repair.ReviveAll(cmd.Context(), env, wire.OSDID(id), uncompared, yes)
 				return showRevived(cmd, list, reopenAll(cmd, env, list, err, yes), yes, listJSON)
 			}
 			loss, err := repair.Revive(cmd.Context(), env, args[0], wire.OSDID(id), yes)
@@ -66,6 +66,7 @@ revives every such PG for which OSD has the newest complete copy.`,
 		}}
 	g.add(revive)
 	revive.Flags().BoolVar(&yes, "yes", false, "confirm; without it, only show what would be lost")
+	revive.Flags().BoolVar(&uncompared, "uncompared", false, "with all, take the OSD's copy also where it cannot be compared with the others")
 	revive.Flags().BoolVar(&listJSON, "json", false, "print JSON (with all)")
 	return []*cobra.Command{copies, revive, giveUpCmd()}
 }

@@ -235,7 +235,13 @@ func (d *Daemon) takeMaps() {
 		return
 	}
 	d.mu.Lock()
-	o, f := d.mon.OSDMap(), d.mon.FSMap() // as new as those by which other ranks have been heard
+	o, f := d.mon.OSDMap(), d.mon.FSMap()        // as new as those by which other ranks have been heard
+	if d.osdMap != nil && o.Diverges(d.osdMap) { // a standby too, since its objecter is fenced
+		d.failLocked(ErrReplaced)
+		d.mu.Unlock()
+		return
+	}
+	d.osdMap = o
 	d.checkLines()
 	rank, in, holds := f.Holder(d.self.Instance)
 	switch {

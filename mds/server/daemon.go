@@ -137,9 +137,10 @@ type Daemon struct {
 	rank     *mds.Rank // nil until a rank was assigned
 	num      wire.Rank
 	assigned wire.Epoch
-	osdEpoch wire.Epoch // of the last OSDMap that the rank was given
-	making   bool       // a rank is being made
-	madeAt   int64      // when the map named this daemon
+	osdMap   *clustermap.OSDMap // the last that takeMaps has seen
+	osdEpoch wire.Epoch         // of the last OSDMap that the rank was given
+	making   bool               // a rank is being made
+	madeAt   int64              // when the map named this daemon
 	conns    map[mds.SessionKey]*msgr.Conn
 	early    []mds.Event         // what came before the rank
 	refused  map[*msgr.Conn]bool // being closed, because early is full

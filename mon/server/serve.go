@@ -309,8 +309,12 @@ func (d *Daemon) subscribe(cn *conn, m *wire.MonSubscribe, tid uint64) {
 	if !cn.subscribed || m.FSEpoch == 0 {
 		cn.fs = m.FSEpoch
 	}
+	s := d.fsm.now()
+	if !cn.subscribed && m.MadeBy != 0 && s.OSD.Lacks(wire.SeenInMap{Epoch: m.OSDEpoch, MadeBy: m.MadeBy}) {
+		cn.osd, cn.fs = 0, 0 // the subscriber may have another history, which only whole maps can show it
+	}
 	cn.subscribed, cn.firstOSD = true, cmp.Or(cn.firstOSD, m.OSDEpoch)
-	d.sendMaps(cn, d.fsm.now(), true, tid)
+	d.sendMaps(cn, s, true, tid)
 	d.flush[cn] = struct{}{}
 }
 

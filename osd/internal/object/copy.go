@@ -2,6 +2,7 @@ package object
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -132,4 +133,20 @@ func (c *Collection) surplusKeys(m *wire.CopyObj) (keys []string) {
 		more = rest && len(kvs) > 0
 	}
 	return keys
+}
+
+// CopyParts yields the changes that rebuild an object of a PG elsewhere, damage included. The first replaces
+// the object, and each has about omapPart bytes of its omap at most. It waits for the disk.
+func CopyParts(store Store, pg wire.PGID, name string, omapPart uint64) iter.Seq2[Change, error] {
+	c := &Collection{rules: newRules(), store: store, pg: pg}
+	return func(yield func(Change, error) bool) {
+		install := Install
+		for after := ""; ; install = InstallPart {
+			cp, more, err := c.copyUpTo(name, after, omapPart)
+			if !yield(install(&cp), err) || err != nil || !more {
+				return
+			}
+			after = LastKey(&cp)
+		}
+	}
 }

@@ -29,6 +29,7 @@ type FsckOptions struct {
 	UndoPath string // of a repair
 	Undo     string // undo log to apply; nothing else is done
 	Progress walk.Progress
+	Warn     func(string) // may be nil
 
 	Path        string // the directory to check, from the file system's root; "": everything
 	MemoryBytes int64  // 0: no limit
@@ -94,6 +95,10 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 		}
 	default:
 		rep, err = walk.CheckSubtree(ctx, s, p, cmp.Or(opt.Path, "/"), opt.Progress)
+		if osd, awaited := firstAwaited(m.OSDMap()); awaited && err == nil && opt.Warn != nil {
+			opt.Warn(fmt.Sprintf("osd.%d may have newer data than the running OSDs, so files that this check calls lost or "+
+				"damaged may be whole. Remove none before you have ended the warning PG_UNCONFIRMED of `capstan health`", osd))
+		}
 	}
 	if errors.Is(err, fsck.ErrMemory) {
 		err = fmt.Errorf("%w: raise --memory, or check one subtree at a time", err)
@@ -103,12 +108,20 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 
 // refuseUnconfirmed keeps a repair from making healthy PGs fit one that may run on an older disk.
 func refuseUnconfirmed(m *clustermap.OSDMap) error {
-	awaited := slices.Sorted(maps.Keys(m.AwaitingPGs()))
-	if len(awaited) == 0 {
+	osd, awaited := firstAwaited(m)
+	if !awaited {
 		return nil
 	}
 	return fmt.Errorf("osd.%d may have newer data than the running OSDs, which a repair could destroy: end the warning "+
-		"PG_UNCONFIRMED of `capstan health` first", awaited[0])
+		"PG_UNCONFIRMED of `capstan health` first", osd)
+}
+
+func firstAwaited(m *clustermap.OSDMap) (osd wire.OSDID, found bool) {
+	awaited := slices.Sorted(maps.Keys(m.AwaitingPGs()))
+	if len(awaited) == 0 {
+		return 0, false
+	}
+	return awaited[0], true
 }
 
 // clientKey returns the identity of e if it is that of a client key.

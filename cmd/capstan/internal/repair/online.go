@@ -313,7 +313,7 @@ func (r *Repaired) Text() string {
 	line(r.IndexEntries > 0, "wrote %d entries of the index again", r.IndexEntries)
 	line(r.Holds > 0, "stored %d holds of clones again", r.Holds)
 	line(r.SnapshotTable, "rebuilt the table of snapshots and restarted the ranks; clones keep their data, other snapshots and schedules may be gone")
-	line(r.MarkedObjects > 0, "marked %d objects as lost; reads of them fail with EIO", r.MarkedObjects)
+	line(r.MarkedObjects > 0, "marked %d objects as lost or outdated; reads of the lost ones fail with EIO", r.MarkedObjects)
 	line(len(r.Reopened) > 0, "reopened pg %s", strings.Join(r.Reopened, ", "))
 	line(b.Len() > 0, "`capstan damage ls` lists the files")
 	line(b.Len() == 0 && len(r.Left) == 0, "no metadata needs a repair, and no PG is closed")

@@ -26,8 +26,12 @@ type PGCopies struct {
 	// Outdated says that the PG runs on a copy that lacks writes, or may lack some.
 	Outdated bool `json:"outdated,omitempty"`
 
-	id       wire.PGID
-	metadata bool // the PG is of the metadata pool
+	id           wire.PGID
+	metadata     bool         // the PG is of the metadata pool
+	missed       []wire.OSDID // the silent OSDs that are likely to have a copy
+	silentFormer []wire.OSDID // those of them that were members
+
+	chosen bool // the operator has chosen among the copies that cannot be compared
 }
 
 // PGCopy is what one OSD has of a PG.
@@ -61,6 +65,9 @@ func (c *PGCopies) Text() string {
 	}
 	if len(c.Copies) == 0 {
 		b.WriteString("  no OSD that is up has anything of it\n")
+	}
+	if len(c.Copies) > 1 && len(c.rivalsOf(c.Copies[0].OSD)) > 0 {
+		fmt.Fprintf(&b, "  the order of these copies does not say which is newest: %s\n", howToChoose)
 	}
 	for _, s := range c.Silent {
 		fmt.Fprintf(&b, "  %s\n", s)
@@ -97,12 +104,14 @@ func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.I
 		d := om.OSDs[o]
 		if !d.Up {
 			c.Silent = append(c.Silent, fmt.Sprintf("osd.%d is down: it may have a newer copy", o))
+			c.noteSilence(om, o)
 			continue
 		}
 		a, err := queryCopy(ctx, e, om, self, d, id)
 		switch {
 		case err != nil:
 			c.Silent = append(c.Silent, fmt.Sprintf("osd.%d does not answer: %v", o, err))
+			c.noteSilence(om, o)
 		case a.Have || a.Role == "primary" && !a.Whole:
 			c.Lost = c.Lost || len(cfg.InSync) == 1 && a.Role == "primary" && !a.Whole
 			c.Copies = append(c.Copies, PGCopy{OSD: o, Role: a.Role, Whole: a.Whole, Last: a.Last.String(), Committed: a.Committed.String(), Objects: a.Objects, last: a.Last})
@@ -181,7 +190,9 @@ func (c *PGCopies) loss(osd wire.OSDID) (string, error) {
 	if !x.Whole {
 		loss += "; it was being filled when its source was lost, or its store was salvaged: OBJECTS THAT IT LACKS WILL BE GONE"
 	}
-	if i > 0 && !c.Outdated {
+	if rivals := c.rivalsOf(osd); len(rivals) > 0 {
+		loss += "; " + incomparable(rivals)
+	} else if i > 0 && !c.Outdated && (x.Whole || c.Copies[0].Whole) {
 		loss += fmt.Sprintf("; osd.%d has a better copy (log ends at %s)", c.Copies[0].OSD, c.Copies[0].Last)
 	}
 	if len(c.Silent) > 0 {
@@ -193,17 +204,23 @@ func (c *PGCopies) loss(osd wire.OSDID) (string, error) {
 // skipReason says why ReviveAll must not use the OSD's copy, or returns "" if it may.
 func (c *PGCopies) skipReason(osd wire.OSDID) string {
 	i := slices.IndexFunc(c.Copies, func(x PGCopy) bool { return x.OSD == osd })
-	switch {
+	switch rivals := c.rivalsOf(osd); {
 	case len(c.Copies) == 0 && len(c.Silent) > 0:
 		return "no OSD that is up has anything of it; " + strings.Join(c.Silent, "; ")
 	case len(c.Copies) == 0:
 		return "no OSD that is up has anything of it: `capstan pg give-up` goes on with nothing"
 	case i < 0:
 		return fmt.Sprintf("osd.%d has nothing of it, osd.%d has", osd, c.Copies[0].OSD)
-	case !c.Copies[i].Whole && (c.Copies[i].Role != "primary" || len(c.Copies) > 1): // a salvaged member may have the only copy
-		return fmt.Sprintf("osd.%d has a part of a copy: `capstan pg revive %s osd.%d` says what that means", osd, c.PG, osd)
+	case len(rivals) > 0 && !c.chosen:
+		return incomparable(rivals) + ", and pass --uncompared"
+	case len(rivals) > 0 && !c.Copies[i].Whole:
+		return ""
+	case !c.Copies[i].Whole:
+		return c.partSkipReason(c.Copies[i])
 	case c.Copies[0].last != c.Copies[i].last:
 		return fmt.Sprintf("osd.%d has a better copy", c.Copies[0].OSD)
+	case len(c.silentFormer) > 0 && !c.Outdated && !c.chosen:
+		return fmt.Sprintf("there may be a newer copy on %s: start that OSD, or pass --uncompared if its disk is dead", osdNames(c.silentFormer))
 	}
 	return ""
 }
@@ -218,10 +235,12 @@ type Revived struct {
 }
 
 // ReviveAll revives every lost PG of which the OSD has the newest complete copy, and every outdated
-// one that loses nothing with that copy. On error it also returns the PGs handled so far.
-func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, apply bool) ([]Revived, error) {
+// one that loses nothing with that copy. With uncompared, it also takes the OSD's copy where that cannot be
+// compared with the others. On error it also returns the PGs handled so far.
+func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, uncompared, apply bool) ([]Revived, error) {
 	return continueLost(ctx, e, apply, osd, func(c *PGCopies, m *clustermap.OSDMap) (r Revived, _ wire.OSDID, err error) {
-		if c.Outdated {
+		c.chosen = uncompared
+		if c.Outdated && (!uncompared || len(c.rivalsOf(osd)) == 0) {
 			r.Left = c.outdatedSkipReason(m, osd)
 		}
 		if r.Left = cmp.Or(r.Left, c.skipReason(osd)); r.Left == "" {

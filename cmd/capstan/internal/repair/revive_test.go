@@ -21,6 +21,9 @@ func TestWhichLostPGsAnOSDCanRevive(t *testing.T) {
 		{"another has a newer one", []PGCopy{{OSD: 1, Whole: true, last: v(8)}, {OSD: 2, Whole: true, last: v(7)}}, "osd.1 has a better copy"},
 		{"a part of a copy", []PGCopy{{OSD: 2, last: v(7)}}, "part of a copy"},
 		{"a part that is newer than a whole one", []PGCopy{{OSD: 2, Whole: true, last: v(6)}, {OSD: 1, last: v(7)}}, ""},
+		{"a last member's part", []PGCopy{{OSD: 2, Role: "primary", Objects: 3}, {OSD: 1}}, ""},
+		{"two parts", []PGCopy{{OSD: 2, Role: "primary", Objects: 3}, {OSD: 1, Objects: 1}}, "osd.1 MAY BE NEWER"},
+		{"a readmitted OSD has one", []PGCopy{{OSD: 2, Whole: true, last: v(7)}, {OSD: 1, Objects: 1}}, "osd.1 MAY BE NEWER"},
 		{"nothing", []PGCopy{{OSD: 1, Whole: true, last: v(8)}}, "osd.1 has"},
 		{"nobody has anything", nil, "give-up"},
 	} {
@@ -45,5 +48,16 @@ func TestGiveUpAllLeavesPGsThatMayHaveACopy(t *testing.T) {
 		if got := c.keepReason(); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestReviveAllWaitsForAFormerMember(t *testing.T) {
+	p := &PGCopies{Lost: true, Copies: []PGCopy{{OSD: 2, Whole: true}}, silentFormer: []wire.OSDID{1}}
+	if got := p.skipReason(2); !strings.Contains(got, "newer copy on osd.1") {
+		t.Errorf("got %q", got)
+	}
+	p.chosen = true
+	if got := p.skipReason(2); got != "" {
+		t.Errorf("after the operator's choice: %q", got)
 	}
 }

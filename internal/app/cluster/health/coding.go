@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/mon"
@@ -43,8 +44,9 @@ func (s *Status) addCoding(df, pgDump json.RawMessage) error {
 			s.warnOfShards(c)
 		}
 	}
+	unconfirmed := unconfirmedPGs(s.maps.OSD)
 	for _, pg := range pgs {
-		if pg.Coding != nil {
+		if pg.Coding != nil && !unconfirmed[pg.PG] {
 			for _, name := range pg.Coding.LostNames {
 				s.damaged = append(s.damaged, Damage{PG: pg.PG, Object: name})
 			}
@@ -53,9 +55,23 @@ func (s *Status) addCoding(df, pgDump json.RawMessage) error {
 	return nil
 }
 
+// unconfirmedPGs may run on an older copy, whose block maps name shards that were freed long ago. m may be nil.
+func unconfirmedPGs(m *clustermap.OSDMap) map[string]bool {
+	names := map[string]bool{}
+	if m != nil {
+		for id, cfg := range m.PGs {
+			names[id.String()] = len(m.Awaited(cfg)) > 0
+		}
+	}
+	return names
+}
+
 func (s *Status) warnOfShards(c *mon.PoolCoding) {
 	subject := "pool " + c.Pool
 	switch {
+	case c.Unconfirmed && (c.Lost > 0 || c.SpareOSDs < 0):
+		s.warnFirst(warn("SHARDS_UNAVAILABLE", subject, "remove and rewrite nothing, and settle PG_UNCONFIRMED and PG_OUTDATED first",
+			"%s: some objects lack shards, but an OSD may have a newer copy of them that is whole", subject))
 	case c.Lost > 0:
 		s.warnFirst(warn("SHARDS_LOST", subject, "", "%s: %d objects have too few shards left", subject, c.Lost))
 	case c.SpareOSDs < 0:

@@ -32,6 +32,9 @@ func awaitedWarnings(om *clustermap.OSDMap, notes map[wire.OSDID]mon.OSDNote) (o
 		if om.OSDs[id].Up {
 			do = fmt.Sprintf("wait until the copies of %s are compared; if this lasts and it runs a release before 0.7.0, upgrade it", name)
 		}
+		if om.UsesCoding() {
+			do += "; until then, deleting older files frees none of their shards"
+		}
 		out = append(out, warn("PG_UNCONFIRMED", name, do,
 			"%d PGs have gone on with only restarted OSDs, and %s may have a newer copy", awaiting[id], name))
 	}

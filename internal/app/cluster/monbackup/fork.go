@@ -41,13 +41,63 @@ func endsRefusal(later, earlier mapfile.Copy, refuser wire.Member) bool {
 func (r *Recovery) firstHistory(without []string) (newest mapfile.Copy, found bool) {
 	refusers := r.refusers()
 	for _, c := range r.copies {
-		wanted := refusers[c.Owner] && !isNamed(fmt.Sprintf("osd.%d", c.Owner.ID), without)
+		wanted := refusers[c.Owner] && !leftOut(c, without)
 		if wanted && (!found || c.OSD.Epoch > newest.OSD.Epoch) {
 			newest = c
 			found = true
 		}
 	}
+	if found {
+		newest = r.newestAfter(newest)
+	}
 	return newest, found
+}
+
+// newestAfter returns the newest copy that provably continues the history of a refuser's copy. An earlier
+// restore may have done so, while the OSDs that knew of the refusal were away.
+func (r *Recovery) newestAfter(refuser mapfile.Copy) mapfile.Copy {
+	newest, seen := refuser, refuser.OSD.Seen()
+	for _, c := range append([]mapfile.Copy{r.backup}, r.copies...) {
+		continues := seen.MadeBy != 0 && c.OSD.MadeBy(seen.Epoch).ID == seen.MadeBy &&
+			refuser.CheckSuccessor(c.OSD) == nil && len(c.OSD.Refusers()) == 0
+		if continues && c.OSD.Epoch > newest.OSD.Epoch {
+			newest.OSD, newest.FS = c.OSD, c.FS
+		}
+	}
+	return newest
+}
+
+// newestWithout returns the newest maps of the backup and of the OSDs that the operator has not left out.
+func (r *Recovery) newestWithout(without []string) mapfile.Copy {
+	newest := r.backup
+	for _, c := range r.copies {
+		if !leftOut(c, without) && c.OSD.Epoch > newest.OSD.Epoch {
+			newest = c
+		}
+	}
+	return newest
+}
+
+func leftOut(c mapfile.Copy, without []string) bool {
+	return isNamed(fmt.Sprintf("osd.%d", c.Owner.ID), without)
+}
+
+// readmitRejected readmits the OSDs whose history the operator has given up: by leaving them out, or by
+// restoring from an OSD that has refused their monitors. Any other OSD of another history refuses the
+// restored map, and the operator decides then.
+func (r *Recovery) readmitRejected(restored *clustermap.OSDMap, without []string) {
+	_, forked := r.firstHistory(without)
+	refusers := r.refusers()
+	for _, c := range r.copies {
+		rejected := forked && !refusers[c.Owner] || leftOut(c, without)
+		if !rejected || restored.StoreGone(c.Owner) || !restored.Diverges(c.OSD) {
+			continue
+		}
+		o, seen := restored.OSDs[c.Owner.ID], c.OSD.Seen()
+		o.RefusesMap = false
+		o.RefusedAt, o.RefusedUnder = seen.Epoch, seen.MadeBy
+		restored.OSDs[c.Owner.ID] = o
+	}
 }
 
 // checkKnowsAll fails if a refuser's map lacks OSDs of the monitors' history. It may then stem from an
@@ -77,7 +127,8 @@ func (r *Recovery) rejoin(first mapfile.Copy) (*clustermap.OSDMap, *clustermap.F
 	fm.NextInoRange = max(fm.NextInoRange, r.state.FS.NextInoRange)
 	strayed := map[wire.Member]bool{}
 	for _, c := range r.copies {
-		strayed[c.Owner] = len(c.OSD.Refusers()) > 0 || c.CheckSuccessor(first.OSD) != nil
+		wasRefused := len(c.OSD.Refusers()) > 0 && len(first.OSD.Refusers()) == 0
+		strayed[c.Owner] = wasRefused || c.CheckSuccessor(first.OSD) != nil
 	}
 	for pg, cfg := range maps.Clone(om.PGs) {
 		cfg.Interval = max(cfg.Interval, r.state.OSD.PGs[pg].Interval)

@@ -1,6 +1,7 @@
 package monbackup
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -44,18 +45,54 @@ func TestARestoreDoesNotContinueAnEarlyImageUnasked(t *testing.T) {
 	}
 }
 
-func TestEveryOSDAcceptsARestoredMapWhicheverSideIsKept(t *testing.T) {
-	for without, osds := range map[string]int{"osd.0": 2, "osd.1": 1} {
-		r, copies := afterEarlyImage(t)
-		s, err := r.State([]string{without})
-		if err != nil || len(s.OSD.OSDs) != osds {
-			t.Fatalf("without %s, the map is %+v: %v", without, s.OSD, err)
-		}
-		for _, c := range copies {
-			if err := c.CheckSuccessor(s.OSD); err != nil {
-				t.Errorf("without %s, osd.%d refuses: %v", without, c.Owner.ID, err)
+func TestARestoreKeepsTheChosenHistoryAndFencesTheOther(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		kept       int
+		imageAhead wire.Epoch
+	}{{"the image", 0, 0}, {"the cluster", 1, 0}, {"the cluster, behind the image", 1, 50}} {
+		t.Run(c.name, func(t *testing.T) {
+			r, copies := afterEarlyImage(t)
+			copies[0].OSD.Epoch += c.imageAhead
+			if err := r.Add(copies[0]); err != nil {
+				t.Fatal(err)
 			}
+			kept, rejected := copies[c.kept], copies[1-c.kept]
+			s, err := r.State([]string{fmt.Sprintf("osd.%d", rejected.Owner.ID)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := kept.CheckSuccessor(s.OSD); err != nil || s.OSD.OSDs[kept.Owner.ID].Readmitted() {
+				t.Errorf("the kept OSD is %+v, and says %v", s.OSD.OSDs[kept.Owner.ID], err)
+			}
+			if !s.OSD.Diverges(rejected.OSD) {
+				t.Error("a mount with the rejected map is not fenced")
+			}
+			if o := s.OSD.OSDs[rejected.Owner.ID]; !s.OSD.StoreGone(rejected.Owner) && !o.ReadmittedFrom(rejected.OSD.Seen()) {
+				t.Errorf("the rejected OSD is %+v", o)
+			}
+		})
+	}
+}
+
+// osd.1 has been down since the refusal that the first restore ended in favour of osd.0, and so has osd.0.
+func TestASecondRestoreContinuesTheFirst(t *testing.T) {
+	r, copies := afterEarlyImage(t)
+	copies[0].OSD.OSDs[1] = copies[1].OSD.OSDs[1]
+	s, err := r.State(nil)
+	if err != nil || !s.OSD.OSDs[1].ReadmittedFrom(copies[1].OSD.Seen()) {
+		t.Fatalf("the first restore gives %+v: %v", s.OSD, err)
+	}
+	s.OSD = s.OSD.Next()
+	s.OSD.OSDs[2] = clustermap.OSD{ID: 2, UUID: wire.UUID{3}}
+	again := NewRecovery(s)
+	for _, c := range copies {
+		if err := again.Add(c); err != nil {
+			t.Fatal(err)
 		}
+	}
+	if s, err = again.State([]string{"osd.2"}); err != nil || len(s.OSD.OSDs) != 3 {
+		t.Errorf("the second restore gives %+v: %v", s.OSD, err)
 	}
 }
 

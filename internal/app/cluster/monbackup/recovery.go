@@ -117,9 +117,11 @@ func (r *Recovery) State(without []string) (mon.State, error) {
 			return mon.State{}, err
 		}
 		s.OSD, s.FS = r.rejoin(first)
+	} else if kept := r.newestWithout(without); kept.OSD.Diverges(s.OSD) {
+		s.OSD, s.FS = r.rejoin(kept)
 	}
-	s.OSD.Eras = nil // the restored map succeeds every history, also that of an OSD that was left out
-	s.OSD.Epoch += epochGap
+	r.readmitRejected(s.OSD, without)
+	s.OSD.Epoch += epochGap // the last era goes on, so whoever has another leader's map is fenced
 	s.FS.Epoch += epochGap
 	s.Mon.Epoch += epochGap
 	for id, pg := range s.OSD.PGs {
