@@ -148,7 +148,7 @@ raced-binary:
 	$(GO) build -race -o bin/raced/ ./cmd/capstan
 
 differential: test-binaries # random programs on two mounts and on ext4; SCALE times as many as in make test, from SEED on
-	CAPSTAN_DIFFER_SCALE=$(or $(SCALE),30) RUN=$${RUN:-'^TestDifferential(InPods|WithRootSquashed)?$$'} .ci/testrun mount
+	CAPSTAN_DIFFER_SCALE=$(or $(SCALE),30) RUN=$${RUN:-'^TestDifferential(InPods|WithRootSquashed|InUserNamespaces|UnderAnOverlay)?$$'} .ci/testrun mount
 
 kernel-test: test-binaries # the mount tests with older FUSE protocols, and in guests; ON="7.27 7.34 5.10 6.1 6.12 arm64 autofs"
 	.ci/kernel-test full $(ON)

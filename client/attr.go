@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/snapview"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
@@ -67,8 +68,10 @@ type SetAttr struct {
 // Setattr changes attributes. The answer has no timeout.
 func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (Attr, error) {
-		if err := c.permit.ConfirmSetattr(o, in, s.Set); err != nil {
-			return Attr{}, err
+		if !o.At(mountstate.Applied) {
+			if err := c.permit.ConfirmSetattr(o, in, s.Set); err != nil {
+				return Attr{}, err
+			}
 		}
 		return c.names.Setattr(o, in, s.Set, s.Attr)
 	})
@@ -231,12 +234,13 @@ func (c *Client) Access(k *Caller, ino wire.Ino, rights uint32) error {
 	}
 	o := c.env.Begin(k)
 	defer o.End()
-	return permission.Access(o, f, perm.Access(rights))
+	return permission.Squashed(o, f, perm.Access(rights))
 }
 
 // AccessSetattr checks what Setattr leaves to the kernel. open: the caller has the file open.
 func (c *Client) AccessSetattr(k *Caller, ino wire.Ino, s SetAttr, open bool) error {
-	return c.do(k, ino, func(o *op.Op, in *inode.Inode) error { return c.permit.Setattr(o, in, s.Set, s.Attr.GID, open) })
+	to := wire.Ownership{UID: s.Attr.UID, GID: s.Attr.GID}
+	return c.do(k, ino, func(o *op.Op, in *inode.Inode) error { return c.permit.Setattr(o, in, s.Set, to, open) })
 }
 
 // Accessed records a read of ino: always with strict, else by the relatime rule.

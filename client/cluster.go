@@ -31,10 +31,12 @@ type ClusterConfig struct {
 // through an objecter of the instance's own.
 func NewCluster(cfg ClusterConfig) Cluster {
 	m := &netCluster{cfg: cfg, changed: make(chan struct{})}
-	cfg.Maps.OnMaps(func(_ *clustermap.OSDMap, fs *clustermap.FSMap) {
+	cfg.Maps.OnMaps(func(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if fs != nil && (m.fs == nil || fs.Epoch > m.fs.Epoch) {
+		otherHistory := osds != nil && m.osds != nil && osds.Diverges(m.osds)
+		m.osds = osds
+		if fs != nil && (m.fs == nil || fs.Epoch > m.fs.Epoch || otherHistory) {
 			m.fs = fs
 			close(m.changed)
 			m.changed = make(chan struct{})
@@ -46,6 +48,7 @@ func NewCluster(cfg ClusterConfig) Cluster {
 type netCluster struct {
 	cfg     ClusterConfig
 	mu      sync.Mutex
+	osds    *clustermap.OSDMap
 	fs      *clustermap.FSMap
 	changed chan struct{}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
@@ -64,15 +65,19 @@ func (c *Client) Release(f *File) {
 }
 
 // BeforeClose stores the lazy writes to f's file. CloseError then reports their failure. If the close may
-// end a lost lock, the kernel also writes back what its holder has stored through mappings.
+// end a lost lock, the kernel also writes back what its holder has stored through mappings, and that holder gets ErrLost.
 func (c *Client) BeforeClose(k *Caller, f *File) error {
 	o := c.on(k, f)
 	defer o.End()
 	if err := c.files.BeforeClose(o, f.h); err != nil || !f.h.Inode.Holders.AnyLost() {
 		return err
 	}
+	var lost error
+	if f.h.Lost() == nil { // or else CloseError reports it
+		lost = f.h.LostFor(o)
+	}
 	o.Unlock(0)
-	return c.kernel.WriteBackMappings(o)
+	return cmp.Or(c.kernel.WriteBackMappings(o), lost)
 }
 
 // CloseError is what close(2) reports: that something is lost which was written while f was open for

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
@@ -52,12 +53,13 @@ func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error)
 	}
 	o := c.onMount(k, f)
 	a, keeps := c.mounted().KeepPages(f.h.Inode)
-	keeps = keeps && f.h.Guarded(false) == nil
+	keeps = keeps && f.h.Guarded(false) == nil && !f.h.Inode.HasLostLocks()
 	if o.End(); keeps {
 		return a, nil
 	}
 	return c.getattr(k, f.Ino(), false, func(o *op.Op, in *inode.Inode) (Attr, error) {
-		if err := f.h.Guarded(false); err != nil { // a shorter size would hide the loss from a read or a seek
+		// A shorter size or a cached page would hide the loss from a read or a seek.
+		if err := cmp.Or(f.h.Guarded(false), f.h.LostFor(o)); err != nil {
 			return Attr{}, err
 		}
 		return c.mounted().Revalidate(o, in, f.Direct, seeks)
@@ -160,6 +162,7 @@ func (r *Rows) Entry(e *DirEntry) (out Entry, ok bool) {
 	if in == nil || in.Cap.ID() == 0 || in.Seen&inode.StatMask != inode.StatMask || !in.Knows(inode.StatMask) {
 		return out, false
 	}
+	r.c.kernel.Reached(dir, in)
 	if ino, _ := dir.Entry(e.Name); ino == e.Ino && (!in.Kernel.Pages() || in.AsShown() && !in.Kernel.OldPages()) {
 		if out.TTL = r.c.kernel.TrustRow(o, dir, e.Name, in, &r.at); out.TTL > 0 {
 			r.names = append(r.names, e.Name)

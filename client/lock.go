@@ -42,6 +42,7 @@ func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 	defer c.on(nil, f).End()
 	defer f.h.Inode.Holders.Close(holders.Owner{ID: owner, Flock: flock}) // the release needs the holder
 	if in := f.h.Inode; in.Locks.HasOwner(owner, flock) {
+		in.Holders.NoteReleaser(holders.Owner{ID: owner, Flock: flock}, f.h.Closer())
 		c.locks.UnlockOwner(in, owner, flock)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -86,7 +87,13 @@ func (c *Client) Vouch(k *Caller, tell bool) error {
 	o := c.env.Begin(k)
 	asker := askerOf(o)
 	o.End()
-	return c.env.Losses.Vouch(asker, tell)
+	if err := c.env.Losses.Vouch(asker, false); err == nil || !tell {
+		return err
+	}
+	if k.Progress != nil { // so it fails also if this process dies before it replies
+		k.Progress.Stage = mountstate.Uncertain
+	}
+	return c.env.Losses.Vouch(asker, true)
 }
 
 // Losses lists what this client has lost, and on a mount also what the earlier processes have.

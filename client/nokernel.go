@@ -15,17 +15,19 @@ import (
 // noKernel is the kernel of a client without a mount. It caches nothing.
 type noKernel struct{ files *fileio.Files }
 
-func (noKernel) Revoking(*inode.Inode, caps.Bits, bool) bool                    { return false }
-func (noKernel) Invalidate(*op.Op, *inode.Inode, caps.Bits, bool)               {}
-func (noKernel) NoteShared(*inode.Inode)                                        {}
-func (noKernel) VoidAttrs(*op.Op, *inode.Inode)                                 {}
-func (noKernel) Renaming(*op.Op, *request.Call, *inode.Inode, *inode.Inode)     {}
-func (noKernel) Opened(*inode.Handle)                                           {}
-func (noKernel) Closed(*inode.Inode)                                            {}
-func (noKernel) Filling(*inode.Inode)                                           {}
-func (noKernel) WriteBack(*op.Op, *inode.Inode, extent.Range) error             { return nil }
-func (noKernel) NeedsHold(*op.Op, *wire.Request, *inode.Inode, string) bool     { return false }
-func (noKernel) Held(*op.Op, *request.Call)                                     {}
+func (noKernel) Revoking(*inode.Inode, caps.Bits, bool) bool                { return false }
+func (noKernel) Invalidate(*op.Op, *inode.Inode, caps.Bits, bool)           {}
+func (noKernel) NoteShared(*inode.Inode)                                    {}
+func (noKernel) VoidAttrs(*op.Op, *inode.Inode)                             {}
+func (noKernel) Renaming(*op.Op, *request.Call, *inode.Inode, *inode.Inode) {}
+func (noKernel) Opened(*inode.Handle)                                       {}
+func (noKernel) Closed(*inode.Inode)                                        {}
+func (noKernel) Filling(*inode.Inode)                                       {}
+func (noKernel) WriteBack(*op.Op, *inode.Inode, extent.Range) error         { return nil }
+func (noKernel) NeedsHold(*op.Op, *wire.Request, *inode.Inode, string) bool { return false }
+func (noKernel) Held(*op.Op, *request.Call)                                 {}
+func (noKernel) Reached(_, _ *inode.Inode)                                  {}
+
 func (noKernel) Trust(*op.Op, *inode.Inode, string, *inode.Inode, *inode.Entry) {}
 func (noKernel) Expire(*op.Op, *inode.Inode, func(string) bool)                 {}
 func (noKernel) ExpireLeased(*op.Op)                                            {}

@@ -140,6 +140,17 @@ func (c *Client) Waits() Report {
 	return r
 }
 
+// SharedMappings lists the first 64 files that were changed through a mapping while another host had them open.
+// A lock in their mapped bytes holds on one host only.
+func (c *Client) SharedMappings() []string {
+	o := c.env.BeginExclusive(nil)
+	defer o.End()
+	if cache := c.mounted(); cache != nil {
+		return cache.SharedMappings()
+	}
+	return []string{}
+}
+
 // SetSlow makes the client log and keep waits that take longer than limit; 0: none.
 func (c *Client) SetSlow(limit time.Duration) { c.env.Waits.Limit.Store(int64(limit)) }
 

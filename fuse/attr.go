@@ -17,7 +17,7 @@ const blockSize = 4096
 const fileIOSize = 128 << 10
 
 func (fs *fileSystem) fillAttr(out *fuse.Attr, a *client.Attr) {
-	out.Ino = uint64(fs.c.ShownIno(a.Ino))
+	out.Ino = fs.shownIno(a.Ino)
 	out.Size = a.Size
 	out.Blocks = a.Blocks
 	if a.Mode&unix.S_IFMT == unix.S_IFDIR {

@@ -29,7 +29,7 @@ type creator struct {
 // trustCreated gives the attributes of a new file a timeout, if its caps allow one.
 func (fs *fileSystem) trustCreated(h *fuse.InHeader, ino wire.Ino, out *fuse.EntryOut) {
 	t := &fs.fhs.creators
-	if t.watcher == nil || h.Pid == 0 || fs.squash || !t.add(ino, creator{h.Unique, h.Pid}) {
+	if t.watcher == nil || h.Pid == 0 || !t.add(ino, creator{h.Unique, h.Pid}) {
 		return
 	}
 	if a := fs.c.CreatedAttr(ino); a.TTL > 0 {

@@ -3,10 +3,12 @@ package fuse
 import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 )
 
 // finishing answers requests that the previous process had applied when it ended. Those without a
-// method here have the same result when they run again.
+// method here look at their progress themselves, or have the same result when they run again.
 type finishing struct{ *fileSystem }
 
 func (f finishing) madeBefore(h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
@@ -45,12 +47,6 @@ func (f finishing) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out
 func (f finishing) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	in.Flags &^= unix.O_TRUNC
 	return f.fileSystem.Open(cancel, in, out)
-}
-
-func (f finishing) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	st := f.GetAttr(cancel, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
-	out.SetTimeout(0)
-	return st
 }
 
 func (finishing) Unlink(<-chan struct{}, *fuse.InHeader, string) fuse.Status { return fuse.OK }
@@ -94,4 +90,19 @@ func (f finishing) Write(cancel <-chan struct{}, in *fuse.WriteIn, _ []byte) (ui
 
 func (f finishing) Writev(cancel <-chan struct{}, in *fuse.WriteIn, _ [][]byte) (uint32, fuse.Status) {
 	return f.Write(cancel, in, nil)
+}
+
+func (f finishing) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
+	if _, p := f.dev.cancel(in.Unique); p.Stage == mountstate.Written {
+		return fuse.OK
+	}
+	return f.fileSystem.Fallocate(cancel, in) // only the removal of its privileges was applied
+}
+
+// CopyFileRange gives up if a part was written, and the process died before it had counted that part.
+func (f finishing) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
+	if _, p := f.dev.cancel(in.Unique); p.Stage == mountstate.Written {
+		p.Stage = mountstate.Storing
+	}
+	return f.fileSystem.CopyFileRange(cancel, in)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/fuse/internal/hold"
 	"github.com/capstan-fs/capstan/fuse/internal/replay"
 	"github.com/capstan-fs/capstan/fuse/internal/thread"
+	"github.com/capstan-fs/capstan/internal/base/ino32"
 	"github.com/capstan-fs/capstan/internal/base/jobs"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -37,11 +38,13 @@ type fileSystem struct {
 	streams            streams
 	hold               *hold.Hold
 	squash             bool // see squashing
+	folds              bool // the option ino32
 }
 
 func newFileSystem(c *client.Client, o options, log zerolog.Logger) *fileSystem {
 	fs := &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root()), squash: c.SquashesRoot()}
 	fs.unlocker = fs
+	fs.folds = o.ino32
 	fs.batches = newBatchFiles(fs, o.batch)
 	c.ForceLazyIO(o.lazyIO)
 	if o.innerRoot && canCloneMounts() {
@@ -158,7 +161,7 @@ func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *clie
 		return
 	}
 	if e.Attr.Mode&unix.S_IFMT != unix.S_IFDIR {
-		fs.drops.guardEntry(place{dir, name}, out)
+		fs.drops.guardEntry(place{dir, name}, e.Ino, out)
 		return
 	}
 	id, fresh := fs.places.show(dir, name, e.Ino)
@@ -233,6 +236,9 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *f
 	s := setattr(in)
 	if s.Set == 0 && fs.watches && thread.Chowns(in.Pid) && fs.idmap.identify(&k) {
 		s.Set = wire.SetKillSuid
+	}
+	if err := fs.keepSetIDInCopyUp(&k, in, &s); err != nil {
+		return status(err)
 	}
 	a, err := fs.changeAttrs(&k, in, s)
 	if err != nil {
@@ -464,8 +470,9 @@ func (fs *fileSystem) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse
 	if row, needed := fs.snapDirRow(in); needed {
 		out.AddDirEntry(row)
 	}
-	return status(fs.c.Readdir(&k, h.f, in.Offset, func(e *client.DirEntry) bool {
-		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(fs.c.ShownIno(e.Ino)), Mode: e.Mode, Off: e.Cookie})
+	after, offsetOf := fs.resumeListing(h, in.Offset)
+	return status(fs.c.Readdir(&k, h.f, after, func(e *client.DirEntry) bool {
+		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: fs.shownIno(e.Ino), Mode: e.Mode, Off: offsetOf(e.Cookie)})
 	}))
 }
 
@@ -480,8 +487,9 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *
 		out.AddDirLookupEntry(row)
 	}
 	rows := fs.c.NewRows(&k, h.f)
-	err := fs.c.Readdir(&k, h.f, in.Offset, func(e *client.DirEntry) bool {
-		o := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(fs.c.ShownIno(e.Ino)), Mode: e.Mode, Off: e.Cookie})
+	after, offsetOf := fs.resumeListing(h, in.Offset)
+	err := fs.c.Readdir(&k, h.f, after, func(e *client.DirEntry) bool {
+		o := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: fs.shownIno(e.Ino), Mode: e.Mode, Off: offsetOf(e.Cookie)})
 		if o == nil {
 			return false
 		}
@@ -525,6 +533,9 @@ func (fs *fileSystem) StatFs(cancel <-chan struct{}, h *fuse.InHeader, out *fuse
 	out.Ffree = 1 << 40
 	if s.MaxInodes != 0 {
 		out.Files, out.Ffree = s.MaxInodes, s.MaxInodes-min(s.Inodes, s.MaxInodes)
+	}
+	if fs.folds && out.Files >= ino32.Limit {
+		out.Files, out.Ffree = ino32.Limit-1, ino32.Limit-1-min(s.Inodes, ino32.Limit/2)
 	}
 	out.NameLen = wire.MaxName
 	return fuse.OK

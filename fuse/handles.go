@@ -7,6 +7,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/ino32"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -18,6 +19,8 @@ type handle struct {
 	table  *handles
 	opener uint32      // the thread; 0 after a takeover
 	reads  atomic.Bool // it is open for reading, without O_NOATIME
+
+	offsets *ino32.Offsets // of a directory, with the option ino32
 
 	created      atomic.Bool // it is among the creators
 	reportedLoss atomic.Bool // a close has, and so its RELEASE may let the program go on

@@ -30,6 +30,7 @@ type options struct {
 	idmap      bool
 	batch      bool
 	inotify    bool
+	ino32      bool
 	labels     []string // SELinux contexts, as given
 }
 
@@ -82,6 +83,8 @@ func parseOptions(list []string) (options, error) {
 				o.lazyIO = true
 			case "batch":
 				o.batch = true
+			case "ino32":
+				o.ino32 = true
 			case "inotify":
 				o.inotify = true
 			case "cache_root_acl", "no_cache_root_acl":

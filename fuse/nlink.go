@@ -126,9 +126,9 @@ func (t *linkDrops) of(ino wire.Ino) *linkDrop {
 }
 
 // guardEntry adjusts the attributes that go with the entry of a file.
-func (t *linkDrops) guardEntry(at place, out *fuse.EntryOut) {
-	t.slot(at).Store(out.Ino)
-	if d := t.of(wire.Ino(out.Ino)); d != nil {
+func (t *linkDrops) guardEntry(at place, ino wire.Ino, out *fuse.EntryOut) {
+	t.slot(at).Store(uint64(ino))
+	if d := t.of(ino); d != nil {
 		out.Nlink = max(out.Nlink, d.before)
 		out.SetAttrTimeout(0)
 	}

@@ -86,11 +86,11 @@ func (r *revalidator) lookupFile(w *ownWalk, dir uint64, out *fuse.EntryOut) fus
 	return status(err)
 }
 
-// statFile returns the inode number and the size. sync says whether the kernel asks for them.
-func statFile(fd, sync int) (wire.Ino, uint64, error) {
+// statFile returns the size. sync says whether the kernel asks for it.
+func statFile(fd, sync int) (uint64, error) {
 	var x unix.Statx_t
 	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|sync, unix.STATX_INO|unix.STATX_SIZE, &x)
-	return wire.Ino(x.Ino), x.Size, err
+	return x.Size, err
 }
 
 // adoptSize stats a file until the kernel has not ignored the reply (S1, S4).
@@ -99,15 +99,15 @@ func (r *revalidator) adoptSize(w *ownWalk, fd int) error {
 	began := time.Now()
 	for pause := time.Duration(0); time.Since(began) < patience; pause = min(pause+50*time.Microsecond, 5*time.Millisecond) {
 		time.Sleep(pause)
-		if _, _, err := statFile(fd, unix.AT_STATX_FORCE_SYNC); err != nil {
+		if _, err := statFile(fd, unix.AT_STATX_FORCE_SYNC); err != nil {
 			return err
 		}
-		ino, size, err := statFile(fd, unix.AT_STATX_DONT_SYNC)
+		size, err := statFile(fd, unix.AT_STATX_DONT_SYNC)
 		if err != nil {
 			return err
 		}
 		if size == w.size.Load() {
-			r.fs.c.SizeAdopted(ino, size)
+			r.fs.c.SizeAdopted(w.file, size)
 			return nil
 		}
 	}

@@ -59,5 +59,5 @@ func (fs *fileSystem) snapDirRow(in *fuse.ReadIn) (row fuse.DirEntry, needed boo
 	if in.Offset != 0 || !fs.reconnects.seeksSnapDir(in.Pid, dir) {
 		return row, false
 	}
-	return fuse.DirEntry{Name: wire.SnapDirName, Ino: uint64(fs.c.ShownIno(client.SnapDir(dir))), Mode: unix.S_IFDIR}, true
+	return fuse.DirEntry{Name: wire.SnapDirName, Ino: fs.shownIno(client.SnapDir(dir)), Mode: unix.S_IFDIR}, true
 }

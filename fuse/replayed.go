@@ -23,6 +23,8 @@ func (m replayedMount) Top() uint64 { return m.fs.places.top }
 
 func (m replayedMount) Ino(node uint64) wire.Ino { return m.fs.ino(node) }
 
+func (m replayedMount) ShownIno(ino wire.Ino) uint64 { return m.fs.shownIno(ino) }
+
 func (m replayedMount) Path(node uint64) string {
 	var name string
 	if links, _ := m.fs.aliases.of(node); len(links) > 0 {
@@ -83,7 +85,7 @@ func (m replayedMount) Show(at replay.Place, node uint64, isDir bool, out *fuse.
 	if isDir {
 		out.NodeId, _ = m.fs.places.again(node)
 	} else {
-		m.fs.drops.guardEntry(placeFor(at), out)
+		m.fs.drops.guardEntry(placeFor(at), e.Ino, out)
 	}
 	return true
 }

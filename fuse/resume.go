@@ -72,6 +72,9 @@ func Resume(ctx context.Context, cfg Config, from *guard.Inheritance, sessions *
 // persist begins to mirror the tables of the file system.
 func (fs *fileSystem) persist(state *mountstate.State) {
 	fs.fhs.savedOwners, fs.places.saved = &state.Owners, &state.Dirs
+	if fs.folds {
+		state.Unfold = fs.unfold
+	}
 }
 
 func (fs *fileSystem) restore(state *mountstate.State, sessions *client.Resumption, inFlight *inherited) {

@@ -247,7 +247,7 @@ func (s *Server) attach(o options) *notifier {
 	if s.fs.watches = blind == nil; s.fs.watches {
 		names, s.fs.fhs.creators.watcher = &watching, &watching
 	}
-	if s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0 && o.names != never && !s.fs.squash {
+	if s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0 && o.names != never {
 		if blind != nil {
 			s.log.Info().Err(blind).Msg("the kernel is not trusted with names: it asks for each of them each time")
 		} else {

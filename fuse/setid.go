@@ -7,7 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse/internal/thread"
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // checkOldProgram refuses to run a program of a snapshot if that would give the caller its privileges.
@@ -34,4 +36,19 @@ func (fs *fileSystem) checkOldProgram(k *client.Caller, in *fuse.OpenIn) error {
 	default:
 		return err
 	}
+}
+
+// keepSetIDInCopyUp makes a change of owner keep the set-id bits if overlayfs has made it, to copy a file up. FUSE asks to
+// clear them at every change of owner, where a local file system does so only for chown(2).
+func (fs *fileSystem) keepSetIDInCopyUp(k *client.Caller, in *fuse.SetAttrIn, s *client.SetAttr) error {
+	if s.Set&(wire.SetUID|wire.SetGID) == 0 || s.Set&wire.SetMode != 0 || !fs.watches {
+		return nil
+	}
+	f, err := fs.c.Permissions(k, fs.ino(in.NodeId))
+	isDir := f.Mode&unix.S_IFMT == unix.S_IFDIR
+	if err == nil && !isDir && f.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 && thread.CopiesUp(in.Pid) {
+		s.Set = s.Set&^wire.SetKillSuid | wire.SetMode
+		s.Attr.Mode = f.Mode &^ unix.S_IFMT
+	}
+	return err
 }

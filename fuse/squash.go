@@ -10,8 +10,8 @@ import (
 )
 
 // squashing serves a mount whose key squashes root. The kernel lets root pass every permission
-// check, so the checks are repeated here, before the client's caches can answer. Such a mount has no
-// name cache in the kernel, which would let root walk through any directory.
+// check, so the checks are repeated here, before the client's caches can answer. The kernel caches
+// no name in the first directory of a path that root may not search (client/internal/kernelcache/border.go).
 type squashing struct{ *fileSystem }
 
 const changeEntries = unix.W_OK | unix.X_OK

@@ -42,13 +42,40 @@ func TestDifferentialInPods(t *testing.T) {
 	runDifferential(t, c.Mount("--conf", key, "-o", podOptions), c.Mount("--conf", key, "-o", podOptions), local, mdsPIDs(c))
 }
 
+// squashedMounts returns two mounts whose key squashes root, and one whose key does not.
+func squashedMounts(t *testing.T, c *harness.Cluster) (a, b, admin string) {
+	t.Helper()
+	admin, key := c.Mount(), createKey(c, "squashed", "--root-squash")
+	must(t, os.Chmod(admin, 0o777))
+	return c.Mount("--conf", key, "-o", "allow_other"), c.Mount("--conf", key, "-o", "allow_other"), admin
+}
+
 func TestDifferentialWithRootSquashed(t *testing.T) {
 	local := ext4Dir(t)
 	c := harness.Up(t)
-	admin, key := c.Mount(), createKey(c, "squashed", "--root-squash")
-	must(t, os.Chmod(admin, 0o777))
-	a, b := c.Mount("--conf", key, "-o", "allow_other"), c.Mount("--conf", key, "-o", "allow_other")
+	a, b, admin := squashedMounts(t, c)
 	runPrograms(t, func() (*differ.Runner, error) { return differ.StartSquashed(a, b, admin, local, mdsPIDs(c)) })
+}
+
+func TestDifferentialInUserNamespaces(t *testing.T) {
+	local := ext4Dir(t)
+	c := harness.Up(t)
+	a, b, admin := squashedMounts(t, c)
+	must(t, os.Chmod(mkdir(t, admin+"/shared"), 0o777))
+	runPrograms(t, func() (*differ.Runner, error) {
+		return differ.StartRootless(a+"/shared", b+"/shared", admin+"/shared", local, mdsPIDs(c), rootlessIDs)
+	}, "names", "permissions")
+}
+
+// The upper layer of one overlay lies on a mount, and that of the other on ext4. The names and permissions differ
+// (docs/reference/corner-cases.md, "Overlays").
+func TestDifferentialUnderAnOverlay(t *testing.T) {
+	local, mnt := ext4Dir(t), harness.Up(t, harness.Args("--osds", "1")).Mount("-o", "allow_other")
+	for _, dir := range []string{local, mnt} {
+		sh(t, dir, mountOverlay+" merged")
+		t.Cleanup(func() { must(t, unix.Unmount(dir+"/merged", unix.MNT_DETACH)) })
+	}
+	runDifferential(t, mnt+"/merged", mnt+"/merged", local+"/merged", nil, "data", "mmap", "locks")
 }
 
 func mdsPIDs(c *harness.Cluster) (pids []int) {

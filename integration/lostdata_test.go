@@ -161,6 +161,7 @@ func TestALostFileIsListedWhereItWasMoved(t *testing.T) {
 	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
 	shell := startInterpreter(t, s.mnt, "bash")
 	shell("mkdir tmp done && seq 9999 >warm && sync -f . && cat warm >tmp/result && mv tmp/result done/", "ok")
+	shell("sync done", "ok") // a file whose move is unconfirmed is listed under its old name
 	s.crashWithLoss(t)
 	saysEventually(t, c, []string{s.mnt + "/done/result"}, "lost", s.mnt)
 }

@@ -1,15 +1,19 @@
 package integration
 
 import (
+	"fmt"
+	"os"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // sqliteServer keeps the database db open, and runs the statements of each line.
 const sqliteServer = `
-import os, sqlite3, sys
+import os, signal, sqlite3, sys
 db = sqlite3.connect("db", isolation_level=None)
 for line in sys.stdin:
     try:
@@ -20,6 +24,10 @@ for line in sys.stdin:
                 os.system("sync -f .")
             elif statement.strip() == "note":
                 open("../note", "a").write("unsynced")
+            elif statement.split()[0] == "stop":
+                os.kill(int(statement.split()[1]), signal.SIGSTOP)
+            elif statement.strip() == "peek":  # that close ends the process's locks, as that of a second connection does
+                open("db").close()
             elif statement == "close":
                 db.close()
             else:
@@ -110,4 +118,51 @@ func TestNothingHidesALossFromAProgramThatUpdatesTheFile(t *testing.T) {
 	}
 	shell(`! sync table && call 'read(os.open("table", os.O_RDWR), 4)'`, "ok")
 	c.Must("lost", "--accept", s.mnt)
+}
+
+// Both commits have the same change counter, so the idle connection would trust its cache.
+func TestAnUndoneCommitEndsTheIdleConnectionsOfItsDatabase(t *testing.T) {
+	harness.Need(t, "sqlite3")
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
+	s := survivor{c, c.Mount(), c.Mount()}
+	pid, dir := s.process(t).PID, ""
+	var idle func(line, want string)
+	testkit.Await(t, "a commit whose journal's deletion has not left the host", func() bool {
+		dir += "d"
+		must(t, os.Mkdir(s.mnt+"/"+dir, 0o755))
+		writer := startInterpreter(t, s.mnt+"/"+dir, "setsid", "python3", "-c", sqliteServer)
+		idle = startInterpreter(t, s.mnt+"/"+dir, "setsid", "python3", "-c", sqliteServer)
+		writer("create table t(v)", "ok")
+		idle("select count(*) from t", "ok")
+		writer(strings.Repeat(insertRow+";", 50)+fmt.Sprint("stop ", pid), "ok")
+		rows := sh(t, s.other+"/"+dir, `sqlite3 -cmd '.timeout 600000' db "select count(*) from t; $1"`, insertRow)
+		must(t, syscall.Kill(pid, syscall.SIGCONT))
+		return rows == "49\n"
+	})
+	saysEventually(t, c, []string{"locks", dir + "/db"}, "lost", s.mnt)
+	idle(insertRow, "disk I/O error")
+	idle("close", "ok")
+	expectRows(t, s.mnt+"/"+dir+"/db", "50")
+	c.Must("lost", "--accept", s.mnt)
+}
+
+// The connection could still lock, and would leave a journal with the pages of the lost commit.
+func TestALostCommitEndsAConnectionThatHasNoLockOrRecordOfOne(t *testing.T) {
+	harness.Need(t, "sqlite3")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	for _, how := range []string{"eviction", "crash"} {
+		s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
+		must(t, os.Mkdir(s.mnt+"/"+how, 0o755))
+		server := startInterpreter(t, s.mnt+"/"+how, "setsid", "python3", "-c", sqliteServer)
+		server("create table t(v); "+insertRow+"; sync; pragma synchronous=off; "+insertRow+"; peek", "ok")
+		if how == "crash" {
+			s.crashWithLoss(t)
+		} else {
+			c.Must("blocklist", "add", s.process(t).Client)
+		}
+		saysEventually(t, c, []string{"locks", "/db"}, "lost", s.mnt)
+		c.Must("lost", "--accept", s.mnt)
+		server("select count(*) from t", "disk I/O error")
+		server("close", "ok")
+	}
 }

@@ -106,7 +106,7 @@ func TestLostLockStopsExactlyTheProcessesThatHaveIt(t *testing.T) {
 		"exec 9>lock; flock 9; exec setsid --fork setpriv --reuid 2001 --regid 2001 --clear-groups bash")
 	daemon("echo synced >guarded && sync guarded", "ok")
 	reader, bystander := startInterpreter(t, s.mnt, "bash"), startInterpreter(t, s.mnt, "bash")
-	reader("exec 7<lock", "ok")
+	reader("exec 7<lock 6>>lock", "ok")
 
 	c.Must("blocklist", "add", s.process(t).Client)
 	saysEventually(t, c, []string{"(bash) and its descendants can change nothing until they close " + s.mnt + "/lock"}, "lost", s.mnt)
@@ -114,7 +114,9 @@ func TestLostLockStopsExactlyTheProcessesThatHaveIt(t *testing.T) {
 		daemon("echo more >>guarded", ioError)
 		// This process begins after the loss, and is nobody's descendant when it writes.
 		daemon(`setsid --fork bash -c 'until [ -z "$(grep -l PPid:.$0 /proc/$$/status)" ]; do :; done; echo late >>guarded' $$ 2>&1 | cat`, ioError)
+		daemon("flock 9", ioError)
 		reader("echo data >other && rm other", "ok")
+		reader("echo line >&6 && read -u 7 && flock 7 && flock -u 7", "ok")
 		bystander("flock lock touch other && rm other", "ok")
 		s.takeOver(t)
 	}
@@ -220,4 +222,47 @@ if os.fork() == 0:
 	c.Must("blocklist", "add", s.process(t).Client)
 	saysEventually(t, c, []string{"can change nothing"}, "lost", s.mnt)
 	daemon("after ", ioError)
+}
+
+// lockProgram runs the Python statement of each line.
+const lockProgram = `
+import fcntl, os, socket, sys
+for line in sys.stdin:
+    try:
+        exec(line[2:line.index("; }")])
+        print("ok")
+    except OSError as e:
+        print(e)
+    print(end="\0", flush=True)
+`
+
+func TestALostRangeLockSparesWaitersSiblingsAndOtherRanges(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
+	s := survivor{c, c.Mount(), c.Mount()}
+	sh(t, s.other, "seq 9999 >slots; sync slots")
+	start := func(mnt string) func(line, want string) {
+		program := startInterpreter(t, mnt, "setsid", "python3", "-c", lockProgram)
+		program(`f = os.open("slots", os.O_RDWR); os.pread(f, 9, 0); lock = lambda byte: fcntl.lockf(f, fcntl.LOCK_EX, 1, byte)`, "ok")
+		return program
+	}
+	holder, server, neighbour, waiter, rival := start(s.mnt), start(s.mnt), start(s.mnt), start(s.mnt), start(s.other)
+	holder("lock(0)", "ok")
+	neighbour("lock(1)", "ok")
+	server(`ours, its = socket.socketpair(); worker = os.fork()`+
+		`; worker or (ours.close(), lock(2), its.send(b"x"), its.recv(1), os._exit(0)); ours.recv(1)`, "ok")
+	rival("lock(3)", "ok")
+	waiter("(child := os.fork()) or (lock(3), os._exit(0))", "ok")
+	saysEventually(t, c, []string{"WAITING", "true"}, "locks", s.other+"/slots")
+
+	pid := s.process(t).PID
+	stopProcess(t, pid)
+	rival("lock(0); lock(2)", "ok")
+	must(t, syscall.Kill(pid, syscall.SIGCONT))
+	saysEventually(t, c, []string{"locks", "/slots"}, "lost", s.mnt)
+	neighbour(`os.pread(f, 9, 0); open("result", "w").close(); fcntl.lockf(f, fcntl.LOCK_UN, 1, 1)`, "ok")
+	holder("os.pread(f, 9, 0)", ioError) // although the kernel has that page
+	rival("os.close(f)", "ok")
+	waiter("print(os.waitpid(child, 0)[1], 'is its status')", "0 is its status")
+	server("lock(2); os.kill(worker, 9); os.wait(); lock(0)", "ok")
+	holder("os.close(f)", ioError)
 }

@@ -1,8 +1,12 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
@@ -85,4 +89,64 @@ func TestAsyncOperationsSurviveACrashOfTheMountProcess(t *testing.T) {
 			sh(t, root+"/"+dir, `test $(cat current) = $1; ls end/a end/b; for i in $(seq $1); do test -L $i/link; done`, fmt.Sprint(last+5))
 		}
 	}
+}
+
+// Only the names in the first directory that root may not search cost a request.
+func TestASquashedMountCachesNamesOnBothSidesOfTheBorder(t *testing.T) {
+	const stats, file = 1000, "groups/team/d/d/d/d/f"
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	admin := c.Mount()
+	sh(t, admin, `mkdir -p groups/team/d/d/d/d; touch $1; chown -R 4200:4300 groups/team; chmod -R 2770 groups/team`, file)
+	mnt := c.Mount("--conf", createKey(c, "squashed", "--root-squash"), "-o", "allow_other")
+	memberStats := func(n int) {
+		sh(t, mnt, `setpriv --reuid 1000 --regid 1000 --groups 4300 bash -ec "for ((i = 0; i < $2; i++)); do [ -f $1 ]; done"`,
+			file, strconv.Itoa(n))
+	}
+	testkit.Await(t, "at most three requests for a stat", func() error {
+		before := mountCounter(t, c, mnt, "mount_requests_total")
+		memberStats(stats)
+		if n := mountCounter(t, c, mnt, "mount_requests_total") - before; n > 3*stats+stats/2 { // all names are renewed each second
+			return fmt.Errorf("%d requests for %d stats", n, stats)
+		}
+		return nil
+	})
+	shellIn(t, mnt, "Permission denied", "stat "+file)
+
+	// The border moves down, and then up.
+	for _, change := range []string{"chmod 755 groups/team", "chown 4200 groups; chmod 751 groups/team/d; chgrp 4300 groups; chmod 750 groups"} {
+		sh(t, admin, change)
+		testkit.Await(t, "root is stopped after "+change, func() bool {
+			memberStats(1)
+			_, err := os.Stat(mnt + "/" + file)
+			return errors.Is(err, fs.ErrPermission)
+		})
+	}
+}
+
+func TestTheBorderFollowsACLsAndAJobThatNeverPassesIt(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	admin := c.Mount()
+	sh(t, admin, `for home in admitted opened; do
+			install -d -m 700 -o 1000 -g 1000 $home $home/private; echo secret >$home/private/f
+		done
+		setfacl -m u:65534:x admitted`)
+	mnt := c.Mount("--conf", createKey(c, "squashed", "--root-squash"), "-o", "allow_other")
+	for range 20 {
+		sh(t, mnt, asUser+"cat admitted/private/f")
+		shellIn(t, mnt, "Permission denied", "cat admitted/private/f")
+	}
+
+	// The wait is the time that the threat model allows, and the job keeps the name cached meanwhile.
+	job := startInterpreter(t, "/", append(strings.Fields(asUser), "bash")...)
+	job("cd "+mnt+"/opened/private && chmod 755 ..", "ok")
+	job("SECONDS=0; while ((SECONDS < 4)); do cat f >/dev/null; done", "ok")
+	shellIn(t, mnt, "Permission denied", "cat opened/private/f")
+}
+
+func TestASquashedRootClonesNoSnapshotOfAUser(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	sh(t, c.Mount(), `chmod 1777 .; install -d -o 1000 -g 1000 home; touch home/f; mkdir home/.snap/s`)
+	key := createKey(c, "squashed", "--root-squash", "--snapshots")
+	mnt := c.Mount("--conf", key, "-o", "allow_other")
+	refuses(t, c, []string{"belongs to user 1000"}, "snap", "clone", "--conf", key, mnt+"/home/.snap/s", mnt+"/clone")
 }

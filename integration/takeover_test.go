@@ -267,7 +267,7 @@ func TestTakeoverKeepsEverything(t *testing.T) {
 	if fenced := s.Must("blocklist", "ls"); strings.Contains(fenced, "client.") {
 		t.Errorf("a takeover fenced a client:\n%s", fenced)
 	}
-	s.underLoad(t, s.takeOver, false)
+	s.underLoad(t, s.takeOver)
 }
 
 // A successor that kept the descriptor would wait for itself when it starts its helpers. Before Linux 5.11 one
@@ -336,7 +336,10 @@ func TestRestartAfterKill(t *testing.T) {
 	if fenced := s.Must("blocklist", "ls"); !strings.Contains(fenced, old.Client) {
 		t.Errorf("%s is not fenced:\n%s", old.Client, fenced)
 	}
-	s.underLoad(t, s.crash, true)
+	if events := s.Must("events", "--kind", "client"); strings.Contains(events, "is missing") {
+		t.Errorf("nothing was lost, but the events say:\n%s", events)
+	}
+	s.underLoad(t, s.crash)
 	if os.Getenv("CAPSTAN_REAL") != "" {
 		s.crashDuringInvalidation(t)
 	}

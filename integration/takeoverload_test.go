@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,43 +38,24 @@ func (l *busyLoop) run(t *testing.T, stop *atomic.Bool) {
 	}
 }
 
-// syncLogger appends numbered lines and remembers those that fsync has confirmed.
+// syncLogger appends numbered lines, and syncs each.
 type syncLogger struct {
-	file      *os.File
-	next      int
-	confirmed []int
+	file    *os.File
+	written strings.Builder
+	lines   int
 }
 
 func (l *syncLogger) step() error {
-	l.next++
-	_, err := fmt.Fprintln(l.file, l.next)
-	if err = errors.Join(err, l.file.Sync()); err == nil {
-		l.confirmed = append(l.confirmed, l.next)
-	} else if !errors.Is(err, syscall.EIO) {
-		return err
-	}
-	return nil
+	l.lines++
+	_, err := fmt.Fprintln(io.MultiWriter(l.file, &l.written), l.lines)
+	return errors.Join(err, l.file.Sync())
 }
 
-func (l *syncLogger) check(t *testing.T, path string, maxErrors int) {
+func (l *syncLogger) check(t *testing.T, path string) {
 	data, err := os.ReadFile(path)
 	must(t, err)
-	missing, last := l.confirmed, 0
-	for line := range strings.FieldsSeq(string(data)) {
-		n, err := strconv.Atoi(line)
-		if err != nil || n <= last {
-			t.Fatalf("the log has %q after %d", line, last)
-		}
-		last = n
-		if len(missing) > 0 && missing[0] == n {
-			missing = missing[1:]
-		}
-	}
-	if len(missing) > 0 {
-		t.Errorf("line %d was synced and is not in the log", missing[0])
-	}
-	if failed := l.next - len(l.confirmed); failed > maxErrors {
-		t.Errorf("the logger got EIO %d times, want at most %d", failed, maxErrors)
+	if string(data) != l.written.String() {
+		t.Errorf("the log has %d bytes that differ from the %d synced ones", len(data), l.written.Len())
 	}
 }
 
@@ -94,7 +75,7 @@ func changeNamesOnce(dir, movedTo string) error {
 
 // underLoad replaces the mount's process while programs use the mount. It logs the longest wait of
 // the fsync logger in each round.
-func (s survivor) underLoad(t *testing.T, replace func(*testing.T), losesBuffers bool) {
+func (s survivor) underLoad(t *testing.T, replace func(*testing.T)) {
 	rounds := 2
 	if os.Getenv("CAPSTAN_REAL") != "" {
 		rounds = 15
@@ -143,10 +124,7 @@ func (s survivor) underLoad(t *testing.T, replace func(*testing.T), losesBuffers
 	}
 	end()
 	must(t, log.Close())
-	if !losesBuffers {
-		rounds = 0
-	}
-	logger.check(t, rival.Name(), rounds)
+	logger.check(t, rival.Name())
 	slices.Sort(pauses)
 	t.Logf("pauses: %v", pauses)
 }

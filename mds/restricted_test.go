@@ -285,6 +285,9 @@ func TestRankSquashesRoot(t *testing.T) {
 		{Op: wire.OpSetattr, Ino: secret, Set: wire.SetMode},
 		{Op: wire.OpSetxattr, Ino: secret, Xname: record.XattrACLAccess},
 		{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability"},
+		{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability", Xval: fileCaps(0)},
+		{Op: wire.OpSetxattr, Ino: secret, Xname: "security.capability", Xval: fileCaps(7)},
+		{Op: wire.OpSetattr, Ino: secret, Set: wire.SetUID, Attr: wire.SetAttr{UID: 7}},
 		{Op: wire.OpSetxattr, Ino: own.Ino, InodeFlags: new(wire.InodeImmutable)},
 		{Op: wire.OpMknod, Ino: tmp, Name: "disk", Mode: record.ModeBlock},
 		{Op: wire.OpUnlink, Ino: tmp, Name: "secret"},
@@ -292,4 +295,9 @@ func TestRankSquashesRoot(t *testing.T) {
 	} {
 		c.fails(m, ePERM)
 	}
+	c.must(&wire.Request{Op: wire.OpSetattr, Ino: own.Ino, Set: wire.SetUID, Attr: wire.SetAttr{UID: 7}})
+	c.must(&wire.Request{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability", Xval: fileCaps(7)})
 }
+
+// fileCaps returns capabilities of revision 3 for a user namespace with the given root.
+func fileCaps(rootID byte) []byte { return []byte{3: 3, 4: 1, 20: rootID, 23: 0} }

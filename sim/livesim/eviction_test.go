@@ -364,3 +364,51 @@ func TestReplacedFileIsNeverEmpty(t *testing.T) {
 		check()
 	})
 }
+
+func TestAFileStaysIfItsRewriteIsLost(t *testing.T) {
+	duringOutage(t, func(o outage) {
+		o.delegate("d")
+		log := o.mustOpen(o.away, "contested")
+		o.must(errors.Join(log.fsync(), o.away.remove("d/b")))
+		o.away.setCut(true)
+		o.must(o.away.remove("d/a"))
+		rewritten := o.mustOpen(o.away, "d/a")
+		o.must(errors.Join(log.write(large("mine"), 0), rewritten.write([]byte("new"), 0)))
+		o.evict()
+		o.away.setCut(false)
+		time.Sleep(2 * time.Second)
+		o.peer.expect("d/a", []byte("old"))
+	})
+}
+
+func TestAFileStaysIfARefusedRequestPrecedesItsRewrite(t *testing.T) {
+	create := func(name string) func(outage) error {
+		return func(o outage) error { return o.away.writeFile(name, []byte("mine")) }
+	}
+	takeName := func(o outage) error { return o.peer.writeFile("d/x", []byte("theirs")) }
+	changeC := func(o outage) error { return o.peer.writeFile("d/c", []byte("theirs")) }
+	for name, c := range map[string]struct {
+		mine, theirs func(outage) error
+		want         string
+	}{
+		"no conflict":     {create("d/x"), changeC, "new"},
+		"taken name":      {create("d/x"), takeName, "old"},
+		"taken new name":  {func(o outage) error { return o.away.rename("d/c", "d/x") }, takeName, "old"},
+		"changed file":    {func(o outage) error { return o.away.rename("d/c", "d/x") }, changeC, "old"},
+		"removed parent":  {create("d/sub/x"), func(o outage) error { return o.peer.rmdir("d/sub") }, "old"},
+		"changed sibling": {create("d/sub/x"), func(o outage) error { return o.peer.writeFile("d/sub/y", nil) }, "new"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			duringOutage(t, func(o outage) {
+				o.delegate("d")
+				o.must(errors.Join(o.away.mkdir("d/sub"), o.away.sync(), o.away.remove("d/b")))
+				o.away.setCut(true)
+				o.must(errors.Join(o.away.remove("d/a"), c.mine(o), o.away.writeFile("d/a", []byte("new"))))
+				o.must(errors.Join(c.theirs(o), o.peer.sync()))
+				o.away.setCut(false)
+				time.Sleep(2 * time.Second)
+				o.peer.expect("d/a", []byte(c.want))
+			})
+		})
+	}
+}

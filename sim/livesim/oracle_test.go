@@ -265,7 +265,7 @@ func (a *absentee) contentsAt(u *user) map[string]string {
 // their name was used again" (guarantees.md).
 func (a *absentee) dropWithheldDeletions() {
 	for _, l := range a.away.Losses().Losses {
-		if l.What != "unlink" || l.FailsSync {
+		if l.What != "unlink" || !strings.Contains(l.Cause, "the older file was kept") {
 			continue
 		}
 		for i, c := range slices.Backward(a.calls) {

@@ -23,6 +23,35 @@ type script struct {
 	open  map[string]*file
 	trees []map[string][]byte
 	names [][]string // that each call has changed
+	calls []scriptCall
+}
+
+// scriptCall says what a call has done to which file.
+type scriptCall struct {
+	file            *file
+	deletes, writes bool
+	makes           string // a name
+}
+
+// nextMaker counts the calls from call i to the next that makes its name, or returns -1.
+func (s *script) nextMaker(i int) int {
+	return slices.IndexFunc(s.calls[i:], func(c scriptCall) bool { return c.makes == s.names[i][0] })
+}
+
+// keptBefore returns how many calls a return keeps if one conflicts. The deletion of an older file counts as a
+// conflict if that would cost the new version.
+func (s *script) keptBefore(conflict int, older map[*file]bool) int {
+	for i := conflict - 1; i >= 0; i-- {
+		next := s.nextMaker(i)
+		if !s.calls[i].deletes || !older[s.calls[i].file] || next < 0 {
+			continue
+		}
+		addsTo := func(c scriptCall) bool { return c.writes && c.file == s.calls[i+next].file }
+		if i+next >= conflict || slices.ContainsFunc(s.calls[conflict:], addsTo) {
+			return s.keptBefore(i, older)
+		}
+	}
+	return conflict
 }
 
 var scriptNames = []string{"d/0", "d/1", "d/2", "d/3", "d/4", "d/5", "d/6", "d/7"}
@@ -30,26 +59,31 @@ var scriptNames = []string{"d/0", "d/1", "d/2", "d/3", "d/4", "d/5", "d/6", "d/7
 func (s *script) step() (err error) {
 	tree := maps.Clone(s.trees[len(s.trees)-1])
 	name, other := pick(s.rng, scriptNames), pick(s.rng, scriptNames)
-	changed := []string{name}
+	changed, call := []string{name}, scriptCall{file: s.open[name]}
 	switch dice := s.rng.IntN(6); {
 	case tree[name] == nil:
 		s.open[name], err = s.user.open(name, os.O_WRONLY|os.O_CREATE)
 		tree[name] = []byte{}
+		call = scriptCall{file: s.open[name], makes: name}
 	case dice == 0:
 		err = errors.Join(s.open[name].close(), s.remove(name))
 		delete(tree, name)
+		call.deletes = true
 	case dice < 3 && tree[other] == nil:
 		err = s.rename(name, other)
 		tree[other], s.open[other] = tree[name], s.open[name]
 		delete(tree, name)
 		changed = append(changed, other)
+		call.makes = other
 	default:
 		data := fmt.Appendf(nil, "call %d.", len(s.names))
 		err = s.open[name].write(data, uint64(len(tree[name])))
 		tree[name] = slices.Concat(tree[name], data)
+		call.writes = true
 	}
 	s.trees = append(s.trees, tree)
 	s.names = append(s.names, changed)
+	s.calls = append(s.calls, call)
 	return err
 }
 
@@ -59,8 +93,10 @@ func TestReturnReplaysAPrefix(t *testing.T) {
 		o, synced := newOutage(c), map[string][]byte{}
 		s := &script{user: o.away, rng: rand.New(rand.NewPCG(seed, 0)), open: map[string]*file{}, trees: []map[string][]byte{synced}}
 		o.delegate("d")
+		older := map[*file]bool{}
 		for _, name := range scriptNames[:4] {
 			s.open[name], synced[name] = o.mustOpen(o.away, name), large(name)
+			older[s.open[name]] = true
 			o.must(s.open[name].write(synced[name], 0))
 		}
 		o.must(o.away.sync())
@@ -89,7 +125,14 @@ func TestReturnReplaysAPrefix(t *testing.T) {
 		if prefix < 0 {
 			prefix = len(s.names)
 		}
+		prefix = s.keptBefore(prefix, older)
 		want := s.trees[prefix]
+		for i, call := range s.calls[:prefix] { // the contested data is lost, which withholds other deletions
+			name := s.names[i][0]
+			if call.deletes && older[call.file] && s.nextMaker(i) < 0 {
+				want[name] = s.trees[i][name]
+			}
+		}
 		want[theirs] = content
 		for _, name := range scriptNames {
 			o.peer.expect(name, want[name])

@@ -37,8 +37,8 @@ func TestReturnWithholdsDeletionsAfterAnybodysLoss(t *testing.T) {
 			o.away.expect(name, want)
 		}
 		for _, l := range o.away.Losses().Losses {
-			if l.FailsSync != (l.Path == "/contested") {
-				o.Errorf("a sync fails for %+v: %v", l, l.FailsSync)
+			if !l.FailsSync {
+				o.Errorf("a sync vouches for %+v", l)
 			}
 		}
 		o.expectLost("the directory's fsync", o.fsyncDir("d"))
@@ -215,7 +215,7 @@ func TestReturnDeletesNothingInADirectoryThatWasMoved(t *testing.T) {
 		o.evict()
 		o.away.setCut(false)
 		time.Sleep(10 * time.Second)
-		o.must(o.away.sync())
+		o.expectLost("the sync", o.away.sync())
 		o.peer.expect("saved/a", []byte("old"))
 		o.peer.expect("e/a", nil)
 	})

@@ -10,8 +10,12 @@ import (
 // A shell runs a job with a thread and a child, and a sibling. The process 99 has ended. The job and its sibling
 // have each left an orphan to the process 1.
 func family() *Processes {
-	return &Processes{byThread: map[uint32]process{1: {1, 0, 1, 1}, 10: {10, 1, 10, 10}, 20: {20, 10, 10, 20}, 21: {20, 10, 10, 20},
-		30: {30, 20, 30, 30}, 40: {40, 10, 10, 40}, 50: {50, 1, 10, 20}, 51: {51, 50, 51, 51}, 60: {60, 1, 10, 40}, 99: {}}}
+	p := &Processes{byThread: map[uint32]process{}}
+	for thread, ids := range map[uint32][4]uint32{1: {1, 0, 1, 1}, 10: {10, 1, 10, 10}, 20: {20, 10, 10, 20}, 21: {20, 10, 10, 20},
+		30: {30, 20, 30, 30}, 40: {40, 10, 10, 40}, 50: {50, 1, 10, 20}, 51: {51, 50, 51, 51}, 60: {60, 1, 10, 40}, 99: {}} {
+		p.byThread[thread] = process{pid: ids[0], parent: ids[1], session: ids[2], group: ids[3]}
+	}
+	return p
 }
 
 func TestWhomALossConcerns(t *testing.T) {
@@ -49,6 +53,17 @@ func TestALockerThatHasEndedStopsNoRunningProcess(t *testing.T) {
 	}
 }
 
+func TestAContainersFirstProcessAdoptsOrphans(t *testing.T) {
+	for _, inContainer := range []bool{false, true} {
+		p := family()
+		p.byThread[10] = process{pid: 10, parent: 1, session: 10, group: 10, adopts: inContainer}
+		p.byThread[50] = process{pid: 50, parent: 10, session: 10, group: 20}
+		if got := p.UnderLock(Author{1, 50, 10}, Author{1, 20, 10}); got != inContainer {
+			t.Errorf("in a container: %v, but under the lock: %v", inContainer, got)
+		}
+	}
+}
+
 func TestReadsThisProcess(t *testing.T) {
 	if got := readProcess(uint32(os.Getpid())); int(got.pid) != os.Getpid() || int(got.parent) != os.Getppid() {
 		t.Errorf("got %+v", got)
@@ -61,7 +76,7 @@ func TestHistoryIsBoundedAndSpansAllWrites(t *testing.T) {
 		w.Add(Run{By: Author{UID: uint32(i % 2)}, At: Order(i + 1), Range: extent.At(i, 1)}, 0, false)
 	}
 	runs := w.Runs(0)
-	if first := runs[0]; len(runs) > maxRuns || first.At != 1 || first.By.UID != AnyUser || first.Range != extent.Between(0, runs[1].Range.Off) {
+	if first := runs[0]; len(runs) > maxRuns || first.At != 1 || len(first.Authors()) != 2 || first.By.UID == AnyUser || first.Range != extent.Between(0, runs[1].Range.Off) {
 		t.Errorf("%d runs, beginning with %+v", len(runs), runs[:2])
 	}
 	if w.Runs(1) != nil {

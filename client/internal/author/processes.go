@@ -12,7 +12,10 @@ import (
 const maxAncestors = 256
 
 // process is what /proc says about a thread. It is zero if the thread has ended or is hidden.
-type process struct{ pid, parent, session, group uint32 }
+type process struct {
+	pid, parent, session, group uint32
+	adopts                      bool // it is process 1 of a container, which gets the orphans there
+}
 
 // Processes compares authors. It reads each thread once, so a value serves one decision.
 type Processes struct{ byThread map[uint32]process }
@@ -81,7 +84,8 @@ func readProcess(thread uint32) process {
 	if pidErr != nil || parentErr != nil || strings.HasPrefix(field("State"), "Z") {
 		return process{}
 	}
-	return process{pid: uint32(pid), parent: uint32(parent), session: sessionOf(thread), group: groupOf(thread)}
+	return process{pid: uint32(pid), parent: uint32(parent), session: sessionOf(thread), group: groupOf(thread),
+		adopts: strings.HasSuffix(field("NStgid"), "\t1")}
 }
 
 // Runs reports whether the thread of a still exists. A thread of another session has reused its number,
@@ -126,12 +130,13 @@ func (p *Processes) descends(thread, root uint32) bool {
 }
 
 // mayBeOrphanOf reports whether a thread may descend from root through a process that has ended. The orphan
-// then has a parent outside its session, and is still in the process group of root.
+// is then still in the process group of root, and its parent is outside its session or a container's process 1.
 func (p *Processes) mayBeOrphanOf(thread, root uint32) bool {
 	group := p.get(root).group
 	return group != 0 && slices.ContainsFunc(p.Ancestry(thread), func(pid uint32) bool {
 		at := p.get(pid)
-		isOrphan := at.pid != at.session && p.get(at.parent).session != at.session
+		parent := p.get(at.parent)
+		isOrphan := at.pid != at.session && (parent.session != at.session || parent.adopts)
 		return at.group == group && isOrphan && !p.descends(root, pid)
 	})
 }

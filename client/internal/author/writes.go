@@ -16,10 +16,32 @@ type Run struct {
 	Range extent.Range // spans all of them, and what a truncation has cut off
 	Size  uint64       // of the file afterwards
 	Attrs bool         // size or times were set, which no data shows
+
+	// others are the further sessions of a run that stands for several. The slice is replaced and never changed.
+	others []Author
 }
 
+// Authors begins with By.
+func (r Run) Authors() []Author { return append([]Author{r.By}, r.others...) }
+
+// addAuthor merges only the processes of one user and session. An author without those would stand for every
+// program of the host.
+func (r *Run) addAuthor(by Author) {
+	sameSession := func(a Author) bool { return a.UID == by.UID && a.Session == by.Session }
+	switch i := slices.IndexFunc(r.others, sameSession); {
+	case sameSession(r.By):
+		r.By = Either(r.By, by)
+	case i < 0 && len(r.others) < maxWriters:
+		r.others = append(slices.Clip(r.others), by)
+	case i >= 0 && r.others[i] != Either(r.others[i], by):
+		r.others = slices.Clone(r.others)
+		r.others[i] = Either(r.others[i], by)
+	}
+}
+
+// absorb takes a run of one author.
 func (r *Run) absorb(next Run) {
-	r.By = Either(r.By, next.By)
+	r.addAuthor(next.By)
 	r.Size = next.Size
 	r.Attrs = r.Attrs || next.Attrs
 	if r.Range.Len() == 0 {

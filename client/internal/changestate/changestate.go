@@ -6,13 +6,14 @@ import "github.com/capstan-fs/capstan/client/internal/session"
 
 // Requests are those of one inode. The inode's lock guards them.
 type Requests struct {
-	async         int
-	attrs         int
-	truncations   int
-	earlyTruncate bool
-	asyncTruncate bool
-	replays       int
-	creation      *session.Call
+	async            int
+	attrs            int
+	truncations      int
+	earlyTruncate    bool
+	promisedTruncate bool
+	asyncTruncate    bool
+	replays          int
+	creation         *session.Call
 }
 
 // Async counts the asynchronous requests that the rank has yet to run.
@@ -53,7 +54,13 @@ func (r *Requests) EarlyTruncate() bool { return r.earlyTruncate }
 func (r *Requests) BeginEarlyTruncate() { r.earlyTruncate = true }
 
 // EndEarlyTruncate follows the rank's reply.
-func (r *Requests) EndEarlyTruncate() { r.earlyTruncate = false }
+func (r *Requests) EndEarlyTruncate() { r.earlyTruncate, r.promisedTruncate = false, false }
+
+// PromiseTruncate precedes the early answer. Until then a successor process can finish the kernel's request.
+func (r *Requests) PromiseTruncate() { r.promisedTruncate = true }
+
+// PromisedTruncate reports whether the kernel has had that answer, and the rank has not replied.
+func (r *Requests) PromisedTruncate() bool { return r.promisedTruncate }
 
 // AsyncTruncate reports whether one of the asynchronous requests is a truncation. The size and the I/O
 // caps in the rank's messages are then outdated.

@@ -115,6 +115,7 @@ func (Nothing) VoidAttrs(*op.Op, *inode.Inode)                                 {
 func (Nothing) Renaming(*op.Op, *request.Call, *inode.Inode, *inode.Inode)     {}
 func (Nothing) NeedsHold(*op.Op, *wire.Request, *inode.Inode, string) bool     { return false }
 func (Nothing) Held(*op.Op, *request.Call)                                     {}
+func (Nothing) Reached(_, _ *inode.Inode)                                      {}
 func (Nothing) Trust(*op.Op, *inode.Inode, string, *inode.Inode, *inode.Entry) {}
 func (Nothing) Expire(*op.Op, *inode.Inode, func(string) bool)                 {}
 func (Nothing) ExpireLeased(*op.Op)                                            {}

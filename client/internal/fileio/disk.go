@@ -35,7 +35,7 @@ func (f *Files) OnDisk(o *op.Op, h *inode.Handle, r extent.Range) (share DiskSha
 	in := h.Inode
 	if f.Disk == nil {
 		return share, syscall.ENODATA
-	} else if err := usable(h); err != nil {
+	} else if err := usable(o, h); err != nil {
 		return share, err
 	}
 	layout, version, size := in.Layout, in.ContentVersion(), in.Attr.Size

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -187,22 +188,30 @@ const (
 // rangeCopy is one call of Copy. Offsets are those of the source.
 type rangeCopy struct {
 	*Files
-	o        *op.Op
-	from, to *inode.Handle
-	at       uint64
-	shift    uint64 // added to get the destination's offset, modulo 2^64
-	end      uint64 // falls if the source is truncated meanwhile
-	moved    uint64
-	life     uint64 // of the client when the source was settled
+	o         *op.Op
+	from, to  *inode.Handle
+	start, at uint64
+	shift     uint64 // added to get the destination's offset, modulo 2^64
+	end       uint64 // falls if the source is truncated meanwhile
+	moved     uint64
+	life      uint64 // of the client when the source was settled
 }
 
 // Copy copies up to n bytes with their holes, and says how many. It locks one file at a time.
 func (f *Files) Copy(o *op.Op, from *inode.Handle, fromOff uint64, to *inode.Handle, toOff, n uint64) (uint64, error) {
-	cp := rangeCopy{Files: f, o: o, from: from, to: to, at: fromOff, shift: toOff - fromOff, life: f.Sessions.Life}
+	cp := rangeCopy{Files: f, o: o, from: from, to: to, start: fromOff, at: fromOff, shift: toOff - fromOff, life: f.Sessions.Life}
 	cp.with(to)
 	if !from.Read || !to.Write || to.Append {
 		return 0, syscall.EBADF
 	}
+	// To repeat what a crashed process has copied could undo what another host has written since.
+	switch {
+	case o.At(mountstate.Copied):
+		return uint64(o.Progress.Tid), nil
+	case o.At(mountstate.Storing) && !to.Inode.Locks.Excludes(toOff, toOff+min(n, maxCopyRange)):
+		return 0, op.ErrLost
+	}
+	o.Reach(mountstate.Repeatable)
 	size, err := f.settle(o, cp.with(from))
 	if err != nil || fromOff >= size {
 		return 0, err
@@ -272,10 +281,15 @@ func (cp *rangeCopy) step() error {
 func (cp *rangeCopy) holeUpTo(end uint64, err *error) bool {
 	if *err == nil && cp.at < end {
 		if *err = cp.Fallocate(cp.o, cp.with(cp.to), extent.Between(cp.at+cp.shift, end+cp.shift), true, true); *err == nil {
-			cp.at = end
+			cp.advance(end)
 		}
 	}
 	return *err == nil
+}
+
+func (cp *rangeCopy) advance(to uint64) {
+	cp.at = to
+	cp.o.ReachCopied(to - cp.start)
 }
 
 func (cp *rangeCopy) copyData(r extent.Range) error {
@@ -290,7 +304,8 @@ func (cp *rangeCopy) copyData(r extent.Range) error {
 		if err := cp.Write(cp.o, cp.with(cp.to), part, cp.at+cp.shift, WriteFlags{Kill: !cp.o.Thread && cp.o.UID != 0}); err != nil {
 			return err
 		}
-		cp.at, cp.moved = cp.at+uint64(len(part)), cp.moved+uint64(len(part))
+		cp.moved += uint64(len(part))
+		cp.advance(cp.at + uint64(len(part)))
 	}
 	return nil
 }

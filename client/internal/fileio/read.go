@@ -16,8 +16,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-func usable(h *inode.Handle) error {
-	if err := h.Lost(); err != nil || h.Inode.IsFile() && h.Inode.Layout.ObjectSize != 0 {
+func usable(o *op.Op, h *inode.Handle) error {
+	if err := h.LostFor(o); err != nil || h.Inode.IsFile() && h.Inode.Layout.ObjectSize != 0 {
 		return err
 	}
 	return syscall.EINVAL
@@ -59,7 +59,9 @@ func (f *Files) ReadAfter(o *op.Op, h *inode.Handle, r extent.Range, page bool, 
 
 // keep gets a cap for a file that an eviction has left without one. It fails if the file is gone.
 func (f *Files) keep(o *op.Op, h *inode.Handle) error {
-	if h.Life == f.Sessions.Life || h.Inode.Cap.ID() != 0 {
+	// After a takeover, a handle that a loss of locks has spared seems to have been opened since.
+	life := f.Sessions.Life
+	if h.Life == life && h.Inode.Errors.LocksLost() != life || h.Inode.Cap.ID() != 0 {
 		return nil
 	}
 	return f.Requests.Fetch(o, h.Inode, wire.MaskFile)
@@ -67,7 +69,7 @@ func (f *Files) keep(o *op.Op, h *inode.Handle) error {
 
 func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
 	in := h.Inode
-	if err := usable(h); err != nil {
+	if err := usable(o, h); err != nil {
 		return nil, err
 	} else if in.InSnapshot() {
 		return f.readImmutable(o, h, r, page)

@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -64,6 +65,7 @@ func (f *Files) grow(o *op.Op, in *inode.Inode, size uint64) error {
 	in.Blocks.Forget()
 	in.Wrote(end)
 	in.SaveSetAttrs()
+	o.Reach(mountstate.Applied) // a repetition would cut off what another host has appended since
 	return nil
 }
 
@@ -162,10 +164,8 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 	}
 	cl, oldSize, waiting := f.Requests.For(o, r), in.Attr.Size, true
 	var result error
-	cl.Progress = nil
 	in.Changes.BeginEarlyTruncate()
 	f.Requests.Start(cl, in)
-	in.Save()
 	in.Go("SETATTR", func(o *op.Op) {
 		result = f.Requests.Finish(o, cl)
 		in.Changes.EndEarlyTruncate()
@@ -186,8 +186,13 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 	for in.Changes.EarlyTruncate() && !in.Kernel.Draining() && err == nil {
 		err = o.Wait(cl.Reason(), in.Changed.Next())
 	}
+	if in.Changes.EarlyTruncate() {
+		cl.Detach(o)
+	}
 	waiting = false
 	if in.Changes.EarlyTruncate() {
+		in.Changes.PromiseTruncate()
+		in.Save()
 		return nil, err
 	}
 	return cl, result
@@ -259,6 +264,9 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 	version, life := in.Blocks.Version(), f.Sessions.Life
 	if end := min(r.End, max(size, in.Attr.Size)); zeroes && r.Off < end {
 		hole = extent.Between(r.Off, end)
+		if !in.Locks.Excludes(hole.Off, hole.End) { // a repetition could zero what another host has written since
+			o.Reach(mountstate.Uncertain)
+		}
 		err = f.punch(o, in, hole)
 	}
 	// The blocks of a concurrent write may not be at the OSDs yet.
@@ -275,6 +283,9 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 		in.MarkSparse()
 		in.Wrote(extent.Between(in.Attr.Size, r.End))
 		in.SaveSetAttrs()
+	}
+	if err == nil {
+		o.Reach(mountstate.Written)
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func (f *Files) loseStores(h *inode.Handle, bytes uint64, cause error) {
 func (f *Files) write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
 	in, who := h.Inode, usage.ActorOf(o)
 	o.Through(h)
-	err := cmp.Or(h.Writable(), usable(h))
+	err := cmp.Or(h.Writable(), usable(o, h))
 	if err == nil {
 		err = f.permitWrite(o, h, fl)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -30,7 +31,9 @@ type Locks struct {
 	// Local counts the locks and unlocks under a delegation.
 	Local atomic.Uint64
 
-	coming map[*session.Session][]*move // changed by exclusive operations
+	// Exclusive operations change these.
+	coming map[*session.Session][]*move
+	undone *undone // nil unless StopIndexers has yet to look at it
 
 	mu          lock.Leaf
 	unlocks     map[wire.Ino][]*request.Call // unanswered; see startRelease
@@ -78,15 +81,18 @@ func (l *Locks) NewCall(r *wire.Request, in *inode.Inode) *request.Call {
 
 // Set takes, changes or drops a lock. A signal ends a wait, and the rank is told so.
 func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
-	if h.Lost() != nil {
+	in := h.Inode
+	if h.Lost() != nil || in.HasLostLocks() && in.Holders.Lost(holders.OwnerOf(lk)) {
 		return op.ErrLost
 	}
-	in := h.Inode
 	in.Ref()
 	defer in.Unref()
 	l.StopIndexers(o)
 	if err := l.order(o, in.Ino, lk); err != nil || h.Lost() != nil || l.meetsStopped(in, lk) {
 		return cmp.Or(err, op.ErrLost)
+	}
+	if lk.Type != wire.LockWrite && o.Thread && in.Locks.HasWriteLock() {
+		in.Holders.NoteReleaser(holders.OwnerOf(lk), op.AuthorOf(&o.Caller).WithSession())
 	}
 	l.noteRelease(in, lk)
 	noteHolder(o, h, lk)
@@ -102,6 +108,7 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 	}
 	cl := l.NewCall(&wire.Request{Op: wire.OpSetlk, Ino: in.Ino, Lock: lk, UID: o.UID, GID: o.GID, PID: o.PID, Job: o.Job}, in)
 	cl.Progress, in.LockUID = o.Progress, o.UID
+	cl.Through = h
 	cl.OnAbandon = func() {
 		// A successor must give back a lock that is granted all the same. If its owner has other locks on
 		// the file, their release covers it.

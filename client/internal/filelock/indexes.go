@@ -24,14 +24,15 @@ var errIndexed = fmt.Errorf("its holders may have an index of lost data: %w", op
 // StopIndexers stops the holders of locks whom a recent loss may have left with a wrong index. It returns the locked
 // files by the numbers of their losses. During a reclaim it does nothing, since the reclaim calls it at its end.
 func (l *Locks) StopIndexers(o *op.Op) map[loss.Number]*inode.Inode {
-	if l.Inodes.JustLost.Len() == 0 {
+	if l.Inodes.JustLost.Len() == 0 && l.undone == nil {
 		return nil
 	}
 	defer o.SetExclusive(o.SetExclusive(true))
 	if l.Sessions.Reclaim != nil {
 		return nil
 	}
-	lost := l.Inodes.JustLost.Members()
+	lost, undone := l.Inodes.JustLost.Members(), l.undone
+	l.undone = nil
 	for _, in := range lost {
 		l.Inodes.JustLost.Remove(in)
 	}
@@ -49,6 +50,7 @@ func (l *Locks) StopIndexers(o *op.Op) map[loss.Number]*inode.Inode {
 			stopped[l.stopHolders(in, &search)] = in
 		}
 	}
+	l.stopUndone(undone, &search, stopped)
 	l.unguardForLosers(lost)
 	return stopped
 }
@@ -80,12 +82,12 @@ func (l *Locks) mayIndex(pid uint32, locked *inode.Inode, lost []*inode.Inode) b
 // has mapped each.
 func (l *Locks) readableBeside(pid uint32, locked *inode.Inode, among []*inode.Inode) map[*inode.Inode]bool {
 	beside := slices.DeleteFunc(slices.Clone(among), func(in *inode.Inode) bool {
-		return in.Location().Parent != locked.Location().Parent && in.Attr.Nlink <= 1 && locked.Attr.Nlink <= 1
+		return in.Location().Parent != locked.Location().Parent && !in.MayLieElsewhere() && !locked.MayLieElsewhere()
 	})
 	if len(beside) == 0 {
 		return nil
 	}
-	files, visible := holders.ReadableFiles(pid, l.Env.State.Dev)
+	files, visible := holders.ReadableFiles(pid, l.Env.State)
 	selected := map[*inode.Inode]bool{}
 	for _, in := range beside {
 		isMapped, readable := files[in.Ino]

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -43,12 +44,12 @@ const mapping = -1
 
 // descriptorsOf lists those of a process. It has none if it has ended or is hidden. A process with very many
 // descriptors gets more time for as long as the listing advances.
-func descriptorsOf(pid uint32, dev uint64) (found []descriptor) {
+func descriptorsOf(pid uint32, mount *mountstate.State) (found []descriptor) {
 	const batch = 1024
 	dir := fmt.Sprintf("/proc/%d/fd/", pid)
 	names, _ := inTime(func() []string { return namesIn(dir) })
 	for some := range slices.Chunk(names, batch) {
-		more, finished := inTime(func() []descriptor { return onDevice(pid, dir, some, dev) })
+		more, finished := inTime(func() []descriptor { return onDevice(pid, dir, some, mount) })
 		if !finished {
 			break
 		}
@@ -69,15 +70,15 @@ func namesIn(dir string) (names []string) {
 }
 
 // onDevice uses only the kernel's cached attributes, so it sends no request to any file system.
-func onDevice(pid uint32, dir string, names []string, dev uint64) (found []descriptor) {
+func onDevice(pid uint32, dir string, names []string, mount *mountstate.State) (found []descriptor) {
 	for _, name := range names {
 		var st unix.Statx_t
 		fd, err := strconv.Atoi(name)
 		if err != nil || unix.Statx(unix.AT_FDCWD, dir+name, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st) != nil {
 			continue // it was closed meanwhile
 		}
-		if unix.Mkdev(st.Dev_major, st.Dev_minor) == dev {
-			found = append(found, descriptor{pid: pid, fd: fd, ino: wire.Ino(st.Ino)})
+		if unix.Mkdev(st.Dev_major, st.Dev_minor) == mount.Dev {
+			found = append(found, descriptor{pid: pid, fd: fd, ino: mount.InoOf(st.Ino)})
 		}
 	}
 	return found

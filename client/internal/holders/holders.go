@@ -30,7 +30,8 @@ type holder struct {
 	lost  *lostLock // nil unless it is lost
 	saved *mountstate.Holder
 
-	exclusive wire.FileLock // the last that it has asked for
+	exclusive wire.FileLock // spans all that it has asked for
+	releaser  author.Author // the last process to unlock or close its open file
 }
 
 // File has the holders of one file. The inode's lock guards it.
@@ -38,6 +39,9 @@ type File struct {
 	registry *Registry
 	owners   map[Owner]*holder
 	releases []Release // that the rank may not have heard of
+	// committed is the last change before the latest release of an exclusive range lock, or 0.
+	committed      author.Order
+	savedCommitted *mountstate.Holder // tells a successor process of such a release, while the file is open
 }
 
 // NewFile returns one without holders.
@@ -52,9 +56,10 @@ func (f *File) Ask(l wire.FileLock, p Program) {
 		p.Locker = p.Locker.WithSession()
 		h = f.add(owner, p)
 	}
-	if l.Type == wire.LockWrite {
-		h.exclusive = l
+	if h.lost == nil && h.saved != nil { // a process may lock through each of its handles
+		h.Opener, h.saved.Opener = p.Opener, p.Opener
 	}
+	f.NoteLock(l)
 }
 
 func (f *File) add(owner Owner, p Program) *holder {
@@ -66,6 +71,13 @@ func (f *File) add(owner Owner, p Program) *holder {
 
 // Restore adds a holder that the mount's previous process has saved.
 func (f *File) Restore(saved *mountstate.Holder) {
+	if !saved.Flock {
+		f.committed = author.Last // the order has not been saved
+	}
+	if saved.Owner == committer && !saved.Flock {
+		f.savedCommitted = saved
+		return
+	}
 	locker := author.Author{UID: saved.UID, Thread: saved.Thread, Session: saved.Session}
 	h := &holder{Program: Program{Ino: saved.Ino, Locker: locker, Opener: saved.Opener, OFD: saved.OFD}, saved: saved}
 	owner := Owner{ID: saved.Owner, Flock: saved.Flock}
@@ -86,6 +98,16 @@ func (f *File) Lose(search *Search, ino wire.Ino, l wire.FileLock) []author.Auth
 	}
 	f.registry.writableFilesOf(h.lost, search) // while its holders still have them
 	return f.registry.holdersOf(h.lost, search)
+}
+
+// LoseRanges marks every owner that has asked for a range lock as lost, and returns a program for each.
+func (f *File) LoseRanges(search *Search) (programs []author.Author) {
+	for owner, h := range f.owners {
+		if !owner.Flock && h.lost == nil {
+			programs = append(programs, f.Lose(search, h.Ino, wire.FileLock{Owner: owner.ID})[0])
+		}
+	}
+	return programs
 }
 
 func (f *File) markLost(owner Owner, h *holder) {
@@ -135,5 +157,7 @@ func (f *File) CloseAll() {
 		for owner := range f.owners {
 			f.Close(owner)
 		}
+		f.registry.mirror.Remove(f.savedCommitted)
+		f.savedCommitted = nil
 	}
 }

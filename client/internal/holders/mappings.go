@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,7 +61,7 @@ func (r *Registry) writableFilesOf(l *lostLock, search *Search) map[wire.Ino]boo
 	}
 	files = map[wire.Ino]bool{}
 	for pid := range search.withDescendants(r.holdersOf(l, search)) {
-		for ino, isMapped := range search.writableFiles(pid, r.state.Dev) {
+		for ino, isMapped := range search.writableFiles(pid, r.state) {
 			files[ino] = files[ino] || isMapped
 		}
 	}
@@ -91,12 +92,12 @@ func (s *Search) withDescendants(holders []author.Author) map[uint32]bool {
 }
 
 // writableFiles lists the files of the mount that a process has mapped for shared stores, or could map so.
-func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
+func (s *Search) writableFiles(pid uint32, mount *mountstate.State) map[wire.Ino]bool {
 	if files, known := s.writable[pid]; known {
 		return files
 	}
-	files := filesOpenFor(pid, dev, unix.S_IRUSR|unix.S_IWUSR)
-	for ino, forStores := range mappedFiles(pid, dev) {
+	files := filesOpenFor(pid, mount, unix.S_IRUSR|unix.S_IWUSR)
+	for ino, forStores := range mappedFiles(pid, mount) {
 		if forStores {
 			files[ino] = true
 		}
@@ -109,9 +110,9 @@ func (s *Search) writableFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 }
 
 // ReadableFiles lists the files of the mount that a process can read, and says of each whether it is mapped.
-func ReadableFiles(pid uint32, dev uint64) (files map[wire.Ino]bool, visible bool) {
-	mapped := mappedFiles(pid, dev)
-	files = filesOpenFor(pid, dev, unix.S_IRUSR)
+func ReadableFiles(pid uint32, mount *mountstate.State) (files map[wire.Ino]bool, visible bool) {
+	mapped := mappedFiles(pid, mount)
+	files = filesOpenFor(pid, mount, unix.S_IRUSR)
 	for ino := range mapped {
 		files[ino] = true
 	}
@@ -119,9 +120,9 @@ func ReadableFiles(pid uint32, dev uint64) (files map[wire.Ino]bool, visible boo
 }
 
 // filesOpenFor has a false entry for each file of which a process has a descriptor with these rights.
-func filesOpenFor(pid uint32, dev uint64, rights uint32) map[wire.Ino]bool {
+func filesOpenFor(pid uint32, mount *mountstate.State, rights uint32) map[wire.Ino]bool {
 	files := map[wire.Ino]bool{}
-	for _, d := range descriptorsOf(pid, dev) {
+	for _, d := range descriptorsOf(pid, mount) {
 		var link unix.Stat_t // its mode shows how the file was opened
 		if unix.Lstat(fmt.Sprintf("/proc/%d/fd/%d", pid, d.fd), &link) == nil && link.Mode&rights == rights {
 			files[d.ino] = false
@@ -132,7 +133,7 @@ func filesOpenFor(pid uint32, dev uint64, rights uint32) map[wire.Ino]bool {
 
 // mappedFiles says of each file that a process has mapped whether it can store to the file. It returns nil
 // if the process is hidden.
-func mappedFiles(pid uint32, dev uint64) map[wire.Ino]bool {
+func mappedFiles(pid uint32, mount *mountstate.State) map[wire.Ino]bool {
 	type listing struct {
 		text []byte
 		err  error
@@ -145,7 +146,7 @@ func mappedFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 		return nil
 	}
 	files := map[wire.Ino]bool{}
-	device := fmt.Sprintf(" %02x:%02x ", unix.Major(dev), unix.Minor(dev))
+	device := fmt.Sprintf(" %02x:%02x ", unix.Major(mount.Dev), unix.Minor(mount.Dev))
 	for line := range strings.Lines(string(maps.text)) {
 		before, after, onMount := strings.Cut(line, device)
 		var addresses, rights string
@@ -157,7 +158,8 @@ func mappedFiles(pid uint32, dev uint64) map[wire.Ino]bool {
 			continue
 		}
 		if _, err := fmt.Sscan(after, &ino); err == nil {
-			files[wire.Ino(ino)] = files[wire.Ino(ino)] || strings.Contains(rights, "w") && strings.HasSuffix(rights, "s")
+			file := mount.InoOf(ino)
+			files[file] = files[file] || strings.Contains(rights, "w") && strings.HasSuffix(rights, "s")
 		}
 	}
 	return files

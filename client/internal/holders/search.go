@@ -16,10 +16,17 @@ type Search struct {
 	read      map[uint32]bool
 	readAll   bool
 	byFile    map[wire.Ino][]descriptor
-	handles   map[wire.Ino][]mountstate.File
+	handles   map[wire.Ino][]handle
 	askers    map[wire.Ino][]mountstate.Holder
 	children  map[uint32][]uint32
 	writable  map[uint32]map[wire.Ino]bool // by process
+}
+
+// handle is an open file of the mount, as it was when the search began.
+type handle struct {
+	Handle uint64
+	Opener uint32
+	record *mountstate.File // another file may have it by now
 }
 
 // examine reads the descriptors of some processes.
@@ -33,10 +40,10 @@ func (s *Search) examine(state *mountstate.State, pids []uint32) {
 			continue
 		}
 		s.read[pid] = true
-		for _, d := range descriptorsOf(pid, state.Dev) {
+		for _, d := range descriptorsOf(pid, state) {
 			s.byFile[d.ino] = append(s.byFile[d.ino], d)
 		}
-		for ino := range mappedFiles(pid, state.Dev) {
+		for ino := range mappedFiles(pid, state) {
 			s.byFile[ino] = append(s.byFile[ino], descriptor{pid: pid, fd: mapping, ino: ino})
 		}
 	}
@@ -71,9 +78,7 @@ func (s *Search) otherHandles(state *mountstate.State, l *lostLock) map[uint32]i
 	others := map[uint32]int{}
 	foundOwn := false
 	for _, h := range s.handles[l.Ino] {
-		// The owner of a flock is its handle. That of a range lock does not name a handle.
-		isOwn := l.owner.Flock && h.Handle == l.owner.ID || !l.owner.Flock && h.Opener == l.Opener
-		if isOwn && !foundOwn {
+		if l.mayHaveHad(h) && !foundOwn {
 			foundOwn = true
 		} else {
 			others[s.pidOf(h.Opener)]++
@@ -100,10 +105,10 @@ func (s *Search) readHandles(state *mountstate.State) {
 	if s.handles != nil {
 		return
 	}
-	s.handles = map[wire.Ino][]mountstate.File{}
+	s.handles = map[wire.Ino][]handle{}
 	s.askers = map[wire.Ino][]mountstate.Holder{}
 	state.Files.Each(func(f *mountstate.File) {
-		s.handles[f.Ino] = append(s.handles[f.Ino], mountstate.File{Handle: f.Handle, Opener: f.Opener})
+		s.handles[f.Ino] = append(s.handles[f.Ino], handle{Handle: f.Handle, Opener: f.Opener, record: f})
 	})
 	state.Holders.Each(func(h *mountstate.Holder) {
 		s.askers[h.Ino] = append(s.askers[h.Ino], mountstate.Holder{Owner: h.Owner, Flock: h.Flock, Thread: h.Thread})

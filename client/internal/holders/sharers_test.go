@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -47,7 +48,8 @@ func TestAnInheritedDescriptorIsToldFromAnotherOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	self, other := uint32(os.Getpid()), uint32(child.Process.Pid)
-	found := slices.DeleteFunc(append(descriptorsOf(self, st.Dev), descriptorsOf(other, st.Dev)...),
+	mount := &mountstate.State{Header: &mountstate.Header{Dev: st.Dev}}
+	found := slices.DeleteFunc(append(descriptorsOf(self, mount), descriptorsOf(other, mount)...),
 		func(d descriptor) bool { return d.ino != wire.Ino(st.Ino) })
 	all, exact := describe(found)
 	if err := errors.Join(input.Close(), child.Wait(), shared.Close(), private.Close()); err != nil {

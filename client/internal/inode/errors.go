@@ -62,6 +62,11 @@ func (in *Inode) Guarded() bool {
 	return env.State != nil && env.Losses.Guarded(in.Ino)
 }
 
+// HasLostLocks reports whether some holder of a lock that a return has cost has yet to close the file. The kernel then
+// gets no timeout for the file's attributes, so that the mount sees each read of its cached pages, and new handles
+// bypass those pages.
+func (in *Inode) HasLostLocks() bool { return in.Errors.locksLost != 0 && in.Holders.AnyLost() }
+
 // Seq rises with each loss. Each open file reports a rise once.
 func (e *Errors) Seq() uint64 { return e.seq }
 
@@ -71,8 +76,16 @@ func (e *Errors) Last() error { return e.last }
 // LocksLost is the life of the client that lost the file's locks, or 0.
 func (e *Errors) LocksLost() uint64 { return e.locksLost }
 
-// LoseLocks makes the files fail that were opened before that life.
-func (e *Errors) LoseLocks(life uint64) { e.locksLost = life }
+// LoseLocks makes the files fail that were opened before that life, except those of the bystanders. Their records
+// then say that they were opened in it, so none is spared that an earlier loss has ended.
+func (e *Errors) LoseLocks(life uint64, bystanders []*mountstate.File) {
+	for _, f := range bystanders {
+		if f.Life >= e.locksLost && (!f.Write || f.Life >= e.dataLost) {
+			f.Life = life
+		}
+	}
+	e.locksLost = life
+}
 
 // LoseData makes changes fail through the files that were opened before that life.
 func (e *Errors) LoseData(life uint64) { e.dataLost = life }

@@ -1,6 +1,7 @@
 package inode
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
@@ -25,9 +26,10 @@ type Handle struct {
 	Stream              readahead.Stream
 
 	opener     author.Author
-	errorsSeen uint64 // Errors.seq at the last fsync
-	errorsOld  uint64 // and at the open
-	closeSeen  uint64 // and at the last close of a descriptor
+	closer     author.Author // of its last descriptor so far, if the file had an exclusive lock then
+	errorsSeen uint64        // Errors.seq at the last fsync
+	errorsOld  uint64        // and at the open
+	closeSeen  uint64        // and at the last close of a descriptor
 	saved      *mountstate.File
 
 	// These say how a handle that was open for writing at a loss has reported that.
@@ -92,12 +94,22 @@ func (h *Handle) SkipReportedErrors() {
 	h.errorsOld = e.seq
 }
 
-// Lost returns ErrLost if the file's locks were lost since it was opened.
+// Lost returns ErrLost if the file's locks were lost since it was opened, unless Errors.LoseLocks has spared it.
 func (h *Handle) Lost() error {
-	if h.Life < h.Inode.Errors.locksLost {
+	if lost := h.Inode.Errors.locksLost; h.Life < lost && (h.saved == nil || h.saved.Life < lost) {
 		return op.ErrLost
 	}
 	return nil
+}
+
+// LostFor is Lost that also fails a mount's caller who has lost a lock of the file through another handle, or
+// through this one while it shares that with other processes.
+func (h *Handle) LostFor(o *op.Op) error {
+	in := h.Inode
+	if h.saved != nil && in.HasLostLocks() && slices.Contains(in.table.Env.Holders.LostBy(op.AuthorOf(&o.Caller).WithSession()), in.Ino) {
+		return op.ErrLost
+	}
+	return h.Lost()
 }
 
 // Guarded returns ErrLost while a handle for reading and writing must not build on a file that has lost data. With
@@ -160,6 +172,9 @@ func (h *Handle) noteMapper(by author.Author) {
 // opener. A daemon may open its files as root, and change its user and session before it works on them.
 func (h *Handle) ClosedBy(o *op.Op) {
 	in := h.Inode
+	if o.Thread && in.Locks.HasWriteLock() {
+		h.closer = op.AuthorOf(&o.Caller).WithSession()
+	}
 	if !h.Read || !h.Write || !o.Thread || o.UID == h.opener.UID || in.Mapping == nil || in.Mapping.writeBacks == 0 {
 		return
 	}
@@ -169,6 +184,9 @@ func (h *Handle) ClosedBy(o *op.Op) {
 		in.writers.Note(in.writerMirror(), closer, at, false)
 	}
 }
+
+// Closer returns the caller whom ClosedBy has last seen close h under an exclusive lock.
+func (h *Handle) Closer() author.Author { return h.closer }
 
 // Mappers lists the programs whose stores a write-back through h may carry. The kernel chooses any of the
 // file's handles for that.
@@ -185,6 +203,7 @@ func (h *Handle) FsyncError(o *op.Op) error {
 	if h.errorsSeen >= in.Errors.seq {
 		return h.refusal()
 	}
+	o.Reach(mountstate.Uncertain) // so it fails also if this process dies before it replies
 	h.errorsSeen = in.Errors.seq
 	if h.saved != nil {
 		h.saved.ErrorsSeen = h.errorsSeen

@@ -94,16 +94,17 @@ type Inode struct {
 	writers      author.Writers
 	reached      author.Order // the last change that Env.Reached has heard of
 
-	table    *Table
-	lock     lock.Inode
-	location atomic.Pointer[Location]
-	holdsFs  atomic.Bool
-	owner    atomic.Pointer[session.Session]
-	sets     atomic.Uint32
-	refs     int // of open files and calls in progress
-	removed  bool
-	list     *List
-	listedAt uint64
+	table     *Table
+	lock      lock.Inode
+	location  atomic.Pointer[Location]
+	relocated atomic.Bool // it has been seen in several directories
+	holdsFs   atomic.Bool
+	owner     atomic.Pointer[session.Session]
+	sets      atomic.Uint32
+	refs      int // of open files and calls in progress
+	removed   bool
+	list      *List
+	listedAt  uint64
 	chain.Links[Inode]
 }
 
@@ -112,6 +113,8 @@ type Dir struct {
 	Names    dentry.Dir
 	Parts    dentry.Parts // request
 	Timeouts timeouts.Names
+
+	Step Step // kernelcache: whether a squashed root can walk to it
 
 	Shared     bool   // capability: other clients have names of it, so the rank would grant no lease
 	Moved      uint64 // request: replies to requests from before this change of ours are outdated
@@ -198,9 +201,19 @@ func (in *Inode) Locate(parent wire.Ino, name string) {
 func (in *Inode) LocateAt(dir *Inode, name string) { in.locate(Location{dir.Ino, name, dir.Age()}) }
 
 func (in *Inode) locate(l Location) {
-	if l != in.Location() {
+	old := in.Location()
+	if old.Parent != 0 && old.Parent != l.Parent {
+		in.relocated.Store(true)
+	}
+	if l != old {
 		in.location.Store(new(l))
 	}
+}
+
+// MayLieElsewhere reports whether programs may use a file by a name in another directory than that of its Location.
+// The Location may be that of a link which is gone.
+func (in *Inode) MayLieElsewhere() bool {
+	return in.Attr.Nlink > 1 || in.relocated.Load() || in.Location().Parent == 0
 }
 
 func (in *Inode) IsDir() bool  { return in.Attr.Mode&syscall.S_IFMT == syscall.S_IFDIR }

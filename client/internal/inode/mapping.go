@@ -26,6 +26,7 @@ type Mapping struct {
 	baseless     uint64 // fills at the last such eviction
 	baselessLife uint64 // of the client then; 0: they have outlived it
 
+	shared    bool // see NoteShared
 	undrained bool
 	keepsData bool // the truncation in progress is not to size 0
 	waiting   int
@@ -166,4 +167,11 @@ func (m *Mapping) BeginIO(r extent.Range, read bool) *PageIO {
 // EndIO removes it.
 func (m *Mapping) EndIO(io *PageIO) {
 	m.ios = slices.DeleteFunc(m.ios, func(x *PageIO) bool { return x == io })
+}
+
+// NoteShared records a store while another host has the file open, and reports whether it is the first.
+func (m *Mapping) NoteShared() (first bool) {
+	first = !m.shared
+	m.shared = true
+	return first
 }

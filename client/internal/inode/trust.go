@@ -120,7 +120,7 @@ func (in *Inode) BlockCount() (blocks uint64, exact bool) {
 // of it from a reply that the invalidation will wait for.
 func (in *Inode) attrTimeout() time.Duration {
 	k := &in.Kernel
-	if !k.Findable() || k.OldPages() || !in.Shows(wire.MaskAll) || in.Cap.Revoking() || in.Guarded() {
+	if !k.Findable() || k.OldPages() || !in.Shows(wire.MaskAll) || in.Cap.Revoking() || in.Guarded() || in.HasLostLocks() {
 		return 0
 	}
 	if in.Dir != nil && in.Dir.Timeouts.Leaving(timeouts.Any) {

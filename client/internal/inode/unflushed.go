@@ -11,7 +11,7 @@ import (
 // to restore them. It cannot restore a truncation that was answered early, or what a reclaim has taken.
 func (in *Inode) saveUnflushed(state *mountstate.State) {
 	changed := in.Buffer != nil || in.Inline.Sending() || in.attrsSet
-	beyondRepair := in.Changes.EarlyTruncate() || in.Stranded
+	beyondRepair := in.Changes.PromisedTruncate() || in.Stranded
 	if !changed || beyondRepair || !state.KeepsMessages() {
 		in.Saved.Unsynced = changed || beyondRepair
 		in.dropUnflushed(state)

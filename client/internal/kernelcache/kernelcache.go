@@ -99,6 +99,8 @@ type Cache struct {
 	shared  *inode.Set                     // open files that a file lock has to bring up to date
 	mapped  *inode.Set                     // files that have a Mapping
 	ends    map[*inode.Inode]*endRefreshes // changed by exclusive operations
+
+	sharedMappings sharedMappings
 }
 
 // New returns a Cache without a notifier.

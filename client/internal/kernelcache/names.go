@@ -49,7 +49,7 @@ func kernelShare(timeout int64) int64 {
 func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, now int64) int64 {
 	mountGives := c.namer != nil && c.env.Wrong == 0 && !c.env.Leaving
 	coverLasts := !dir.Cap.Revoking() && dir.At.IsOpen() && !dir.HasParts()
-	if !mountGives || !coverLasts || o.PID == 0 || name == ".." {
+	if !mountGives || !coverLasts || o.PID == 0 || name == ".." || c.mayBeBorder(dir) {
 		return 0
 	}
 	t, ttl := &dir.Dir.Timeouts, min(timeoutOf(c.namer), dir.At.KernelTimeout(now))
@@ -87,8 +87,8 @@ func (c *Cache) Trust(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, 
 	}
 	inode.Trust(e, ttl, now)
 	c.answer(o, dir, name, now)
-	// The attributes of a prefetched file get one too, which saves a GETATTR before its open.
-	if in != nil && in.Prefetched() && in.Kernel.Lookups() == 1 && in.Kernel.ShowIn(dir) {
+	// The attributes of a file that is new to the kernel get one too, which saves a GETATTR before its stat or open.
+	if in != nil && !in.IsDir() && in.Kernel.Lookups() == 1 && in.Kernel.ShowIn(dir) {
 		e.Attr = in.Show()
 	}
 }

@@ -57,7 +57,7 @@ func (c *Cache) Opened(h *inode.Handle) {
 
 func (c *Cache) isDirect(h *inode.Handle) bool {
 	switch in, policy := h.Inode, c.Policy(); {
-	case !h.Read || h.Append || c.notifier != nil && !c.notifier.Grows() || in.Guarded():
+	case !h.Read || h.Append || c.notifier != nil && !c.notifier.Grows() || in.Guarded() || in.HasLostLocks():
 		return true
 	case policy == Mappable:
 		return false

@@ -184,6 +184,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 // rank must know for snapshots.
 func (c *Cache) wroteBack(m *inode.Mapping) {
 	m.Inode.Cap.NoteProgress()
+	c.noteIfShared(m)
 	if m.WroteBack() {
 		c.files.Caps.Update(m.Inode)
 	}

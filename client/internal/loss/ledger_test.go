@@ -247,3 +247,19 @@ func TestManySessionsAreToldAcrossATakeover(t *testing.T) {
 	expectSync(t, "the last job's first sync", successor.Vouch(Asker{Author: last}, true), true)
 	expectSync(t, "its second", successor.Vouch(Asker{Author: last}, true), false)
 }
+
+func TestALossOfRootFailsOneSyncOfEachRunningSession(t *testing.T) {
+	sudo, endSudo := startSession(t)
+	caller, endCaller := startSession(t)
+	defer endCaller()
+	sudo.UID = 0
+	l := newLedger()
+	loseData(l, 7, sudo)
+	endSudo()
+	if report := l.Report(Asker{Author: caller}, nil); report.Pending != 1 || len(report.Losses) != 0 {
+		t.Errorf("the user sees %+v", report)
+	}
+	expectSync(t, "the user's first sync", l.Vouch(Asker{Author: caller}, true), true)
+	expectSync(t, "the second", l.Vouch(Asker{Author: caller}, true), false)
+	expectSync(t, "root's", l.Vouch(admin, true), true)
+}

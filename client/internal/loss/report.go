@@ -131,6 +131,9 @@ func (l *Ledger) Report(reader Asker, locks []holders.Stopped) Report {
 			report.Losses = append(report.Losses, x)
 		default:
 			report.Others++
+			if slices.ContainsFunc(authors, func(r *record) bool { return r.failsSyncOf(reader) }) {
+				report.Pending++
+			}
 		}
 	}
 	stops := l.currentStops()

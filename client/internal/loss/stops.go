@@ -93,9 +93,9 @@ type HolderOf func(author.Author) (holder author.Author, found bool)
 // Stop keeps the authors of a loss from destroying the files that exist by now. openFile is the changed file if
 // that is open for writing, and else 0. holderOf may be nil.
 //
-// The holder of a lost lock is spared, with its descendants. It changes nothing until it closes the locked
-// file, which tells it that all its unsynced work is lost, and a database must then be able to recover. The
-// shell that has started the holder is told nothing, and so is stopped.
+// The holder of a lost lock is spared. It changes nothing until it closes the locked file, which tells it that
+// all its unsynced work is lost, and a database must then be able to recover. The shell that has started the
+// holder is told nothing, and so is stopped. So are the holder's children, since it may be a shell itself.
 func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, holderOf HolderOf) (stopped bool) {
 	l.mu.Lock()
 	records := slices.Clone(l.recordsOf(n))
@@ -118,11 +118,13 @@ func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, holderOf
 			holderProcess = holder.Thread
 		}
 		process := p.ProcessOf(authors[i]) // which outlives its threads
+		name := author.Name(holderProcess)
 		l.mu.Lock()
 		r.By = mountstate.Program(process)
 		r.Before = now
 		r.Spared = holderProcess
-		r.SparedAlone = false
+		r.SparedAlone = holderProcess != 0
+		mountstate.SetText(r.SparedName[:], name)
 		if !r.Merged {
 			r.OpenFile = openFile
 		}

@@ -37,6 +37,10 @@ func (r *record) isOwn(caller author.Author) bool { return r.author().SharesUser
 
 func (r *record) concerns(a Asker) bool { return a.Admin || r.isOwn(a.Author) }
 
+// mayServe reports whether root may have made the change for the caller, who has not been told yet. sudo and
+// containers run a command in a session of its own.
+func (r *record) mayServe(a Asker) bool { return r.By.UID == 0 && r.hasYetToTell(a.Session) }
+
 // authorIsGone is also true where the session cannot be followed, so that no error lasts for ever.
 func (r *record) authorIsGone() bool { return r.SessionEnded || !r.OfHost || r.By.Session == 0 }
 
@@ -49,7 +53,7 @@ func (r *record) mayBeAnotherUsers(a Asker) bool {
 
 // failsSyncOf decides for one record. An administrator's sync does not tell the user.
 func (r *record) failsSyncOf(a Asker) bool {
-	if !r.FailsSyncs || !r.concerns(a) || slices.Contains(r.acceptingUsers, a.User) {
+	if !r.FailsSyncs || !r.concerns(a) && !r.mayServe(a) || slices.Contains(r.acceptingUsers, a.User) {
 		return false
 	}
 	if r.hasYetToTell(a.Session) {
@@ -117,6 +121,9 @@ func (l *Ledger) Pending() (count int) {
 // that may be another user's only stops failing the syncs of the caller's user.
 func (l *Ledger) AcceptAll(a Asker) int {
 	return l.accept(func(r *record) bool {
+		if r.mayServe(a) {
+			r.tellSession(a.Session)
+		}
 		if r.mayBeAnotherUsers(a) {
 			r.acceptingUsers = withTold(r.acceptingUsers, a.User)
 			return false

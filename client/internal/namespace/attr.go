@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -60,6 +61,9 @@ func (n *Namespace) Modes(dir *inode.Inode) (inode.Attr, bool) {
 // Setattr changes attributes. The answer has no timeout, because the kernel does not check it against
 // invalidations that have overtaken it.
 func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire.SetAttr) (inode.Attr, error) {
+	if o.At(mountstate.Applied) {
+		return n.finishSetattr(o, in, set)
+	}
 	r := &wire.Request{Op: wire.OpSetattr, Ino: in.Ino, Set: set, Attr: to}
 	var cl *request.Call
 	var charge quota.Charge
@@ -99,6 +103,19 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 	}
 	if cl != nil {
 		in.Kernel.Auth.AdoptAll() // the kernel never ignores this reply
+	}
+	return in.ShowOnce(), nil
+}
+
+// finishSetattr answers for a change that a crashed process has made. Unlike a stat it does not wait for the
+// kernel's pages, which stay as they are until a truncation is answered (F4).
+func (n *Namespace) finishSetattr(o *op.Op, in *inode.Inode, set wire.SetMask) (inode.Attr, error) {
+	if err := n.Requests.Refresh(o, in, inode.StatMask); err != nil {
+		return inode.Attr{}, err
+	}
+	if set&wire.SetSize != 0 {
+		in.Kernel.Resized(in.Attr.Size)
+		in.Kernel.TruncatedBy(o.PID, n.Env.Now())
 	}
 	return in.ShowOnce(), nil
 }

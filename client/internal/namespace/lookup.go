@@ -26,6 +26,8 @@ import (
 type Kernel interface {
 	// Trust gives e a timeout if the kernel may trust its name. in is nil for an absent one.
 	Trust(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, e *inode.Entry)
+	// Reached notes that the kernel is shown in as an entry of dir.
+	Reached(dir, in *inode.Inode)
 	// Expire makes the kernel forget names, or waits until their timeouts have ended.
 	Expire(o *op.Op, dir *inode.Inode, pass func(name string) bool)
 	VoidAttrs(o *op.Op, in *inode.Inode)
@@ -101,6 +103,7 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 	}
 	size, mtime := in.Kernel.ShownSize(), in.Kernel.ShownMtime()
 	e, err = n.Entry(o, in)
+	n.Kernel.Reached(dir, in)
 	// With other attributes than it was shown last, the kernel would wait for its pages to go before it
 	// applies the timeout. And a wait for attributes may have changed what the name leads to.
 	steady := !in.Kernel.Pages() || size == in.Attr.Size && mtime == in.Attr.Mtime && !in.Kernel.OldPages()

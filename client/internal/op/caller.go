@@ -49,7 +49,7 @@ type AuthRefresher interface {
 	RefreshAuth(ino wire.Ino, isDir, drain bool) error
 }
 
-// Squash maps root's user and group to nobody and takes all capabilities from the caller.
+// Squash maps root's user and group to nobody and takes the real root's capabilities from the caller.
 func (k *Caller) Squash() {
 	k.squashed, k.hostUID, k.hostGID = true, k.UID, k.GID
 	k.UID, k.GID = wire.SquashID(k.UID), wire.SquashID(k.GID)
@@ -60,8 +60,10 @@ func (o *Op) Creds() perm.Creds {
 	switch {
 	case o.squashed:
 		host := perm.OfThread(o.PID, o.hostUID, o.hostGID)
-		return perm.Creds{UID: o.UID, GID: o.GID, Groups: host.Squashed().Groups,
-			Exact: host.Exact || host.UID == 0 || host.GID == 0} // root is never left to the kernel's check
+		c := host.Squashed()
+		c.UID = o.UID
+		c.Exact = host.Exact || host.UID == 0 || host.GID == 0 // root is never left to the kernel's check
+		return c
 	case o.Idmapped != nil:
 		return perm.OnHost(o.PID)
 	case !o.Thread:
@@ -69,6 +71,21 @@ func (o *Op) Creds() perm.Creds {
 	}
 	return perm.OfThread(o.PID, o.UID, o.GID)
 }
+
+// Rootless reports whether Squash has taken nothing from a caller in a user namespace, so that the kernel's check
+// stands. Under overlayfs, that check was made with capabilities that the thread itself may have dropped.
+func (o *Op) Rootless() bool {
+	return o.squashed && o.hostUID != 0 && o.hostGID != 0 && perm.Rootless(o.PID)
+}
+
+// MayActForOverlay reports whether overlayfs may be changing f for a rootless container. It does so with the
+// capabilities of whoever has mounted it, which the thread itself may have dropped.
+func (o *Op) MayActForOverlay(f perm.File) bool {
+	return o.Thread && o.Idmapped == nil && perm.RootlessOver(o.PID, f)
+}
+
+// IsSquashed reports whether the caller has passed through Squash, whatever its ids.
+func (o *Op) IsSquashed() bool { return o.squashed }
 
 // IsSquashedAdmin reports whether Squash has taken CAP_SYS_ADMIN from the host's root.
 func (o *Op) IsSquashedAdmin() bool {
@@ -91,6 +108,15 @@ func (o *Op) ReachAppending(ino wire.Ino, end uint64) {
 		p.Stage = mountstate.Repeatable // a successor must not see a stage with the wrong tid
 		p.Ino, p.Tid = ino, wire.Tid(end)
 		p.Stage = mountstate.Appending
+	}
+}
+
+// ReachCopied records how many bytes of a range are copied.
+func (o *Op) ReachCopied(n uint64) {
+	if p := o.Progress; p != nil {
+		p.Stage = mountstate.Uncertain // a successor must not see a stage with the wrong tid
+		p.Tid = wire.Tid(n)
+		p.Stage = mountstate.Copied
 	}
 }
 

@@ -46,7 +46,8 @@ func (c *Checker) Auth(o *op.Op, in *inode.Inode) error {
 func (c *Checker) File(o *op.Op, in *inode.Inode) (perm.File, error) {
 	err := c.Auth(o, in)
 	f := in.Owner()
-	if err != nil || !in.HasACL || f.UID == o.UID && o.Idmapped == nil {
+	decidesBorder := o.IsSquashed() && in.IsDir() // see kernelcache/border.go
+	if err != nil || !in.HasACL || f.UID == o.UID && o.Idmapped == nil && !decidesBorder {
 		return f, err
 	}
 	xattrs, err := c.Requests.Xattrs(o, in)
@@ -134,10 +135,12 @@ func (c *Checker) removal(o *op.Op, dir *inode.Inode, name string, moves, ask bo
 		if creds := o.Creds(); !creds.Exact || sticky && !creds.Owns(f) || movesDir && !creds.May(perm.Write, f) {
 			return checked, c.recheck(o, in)
 		}
-	case sticky && f.UID != o.UID && !o.Creds().CapableOver(unix.CAP_FOWNER, f):
+	case sticky && f.UID != o.UID && !o.Creds().CapableOver(unix.CAP_FOWNER, f) && !o.MayActForOverlay(f):
 		return nil, syscall.EPERM
 	case movesDir:
-		return checked, Access(o, f, perm.Write)
+		if err := Access(o, f, perm.Write); err != nil && !o.MayActForOverlay(f) {
+			return nil, err
+		}
 	}
 	return checked, nil
 }
@@ -153,19 +156,30 @@ func Access(o *op.Op, f perm.File, want perm.Access) error {
 	return nil
 }
 
+// Squashed checks rights that the kernel may have granted by root's privileges.
+func Squashed(o *op.Op, f perm.File, want perm.Access) error {
+	if err := Access(o, f, want); err != nil && !o.Rootless() {
+		return err
+	}
+	return nil
+}
+
 // Setattr checks for a squashed caller what a setattr leaves to the kernel. open: it has the file open.
-func (c *Checker) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, gid uint32, open bool) error {
+func (c *Checker) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire.Ownership, open bool) error {
 	f, err := c.File(o, in)
 	if err != nil {
 		return err
 	}
-	if set&wire.SetGID != 0 && gid != f.GID {
-		if creds := o.Creds(); creds.Exact && !creds.InGroup(gid) {
+	newUser, newGroup := set&wire.SetUID != 0 && to.UID != f.UID, set&wire.SetGID != 0 && to.GID != f.GID
+	if newUser || newGroup {
+		creds := o.Creds()
+		needsCapability := newUser || !creds.InGroup(to.GID)
+		if creds.Exact && needsCapability && !creds.CapableOver(unix.CAP_CHOWN, f) && !o.Rootless() {
 			return syscall.EPERM
 		}
 	}
 	if touches := set&(wire.SetAtimeNow|wire.SetMtimeNow) != 0 && f.UID != o.UID; !open && (touches || set&wire.SetSize != 0) {
-		return Access(o, f, perm.Write)
+		return Squashed(o, f, perm.Write)
 	}
 	return nil
 }
@@ -183,7 +197,7 @@ func (c *Checker) Link(o *op.Op, in *inode.Inode) error {
 			return c.recheck(o, in)
 		}
 	case f.UID != o.UID && perm.Protection("hardlinks") != 0:
-		if creds := o.Creds(); creds.Exact && !creds.MayLink(f) {
+		if creds := o.Creds(); creds.Exact && !creds.MayLink(f) && !o.MayActForOverlay(f) {
 			return syscall.EPERM
 		}
 	}
@@ -245,7 +259,8 @@ func (c *Checker) stranger(o *op.Op, in *inode.Inode, r *wire.Request) error {
 		return err
 	}
 	creds, f := o.Creds(), in.Owner()
-	if !creds.Exact || creds.Owns(f) || r.Set&(wire.SetUID|wire.SetGID) != 0 && creds.CapableOver(unix.CAP_CHOWN, f) {
+	mayChown := r.Set&(wire.SetUID|wire.SetGID) != 0 && creds.CapableOver(unix.CAP_CHOWN, f)
+	if !creds.Exact || creds.Owns(f) || mayChown || o.MayActForOverlay(f) {
 		return nil
 	}
 	return syscall.EPERM

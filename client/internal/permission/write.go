@@ -149,7 +149,8 @@ func (c *Checker) killSetID(o *op.Op, in *inode.Inode, regardless bool) error {
 func (c *Checker) AddSetIDLoss(o *op.Op, in *inode.Inode, r *wire.Request) error {
 	// chown(-1, -1) arrives as SetKillSuid alone if the mount could tell, else as a setattr of nothing.
 	bare, stranger := r.Op == wire.OpSetattr && r.Set == wire.SetKillSuid, o.UID != 0 && o.UID != in.Attr.UID
-	chown := r.Set&(wire.SetUID|wire.SetGID) != 0 || bare || r.Op == wire.OpSetattr && r.Set == 0 && !stranger
+	statesMode := r.Set&(wire.SetMode|wire.SetKillSuid) == wire.SetMode
+	chown := r.Set&(wire.SetUID|wire.SetGID) != 0 && !statesMode || bare || r.Op == wire.OpSetattr && r.Set == 0 && !stranger
 	acl := r.Op == wire.OpSetxattr && r.Xname == perm.ACLXattr
 	if !o.Thread || !acl && (in.IsDir() || !chown && r.Set&wire.SetSize == 0) {
 		return nil

@@ -98,6 +98,20 @@ func TestRecallCountsWhatTheRanksCannotSee(t *testing.T) {
 	})
 }
 
+// Another host that uses the file may have asked for its size before the rank had it.
+func TestRecallCountsADeletedFileWhoseSizeCrossesIt(t *testing.T) {
+	run(t, func(w *ct.World, s scene) {
+		w.Buffer(s.in, "data", 0)
+		s.in.Quota.Unlink()
+		s.in.HeldElsewhere = true
+		w.Alone(func(*op.Op) {
+			s.q.OnRecall(w.Root.At, &wire.QuotaRecall{Ino: realm, Seq: 1})
+			s.in.HeldElsewhere = false // any later look finds nothing to count
+		})
+		ct.Equal(w, "busy", ct.One[*wire.QuotaRelease](w).Busy, wire.QuotaAmount{Bytes: 4})
+	})
+}
+
 func TestRenameStaysWithinItsQuotas(t *testing.T) {
 	for to, want := range map[wire.Ino]error{realm: nil, 0: syscall.EXDEV} {
 		run(t, func(w *ct.World, s scene) {

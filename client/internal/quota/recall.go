@@ -112,6 +112,7 @@ func (q *Quotas) OnRecall(s *session.Session, m *wire.QuotaRecall) {
 			return // repeated
 		}
 		r.releasing, r.joined = release, false
+		release.Busy = release.Busy.Plus(q.unsentToHolders(r))
 	}
 	go q.Env.Exclusively(func(o *op.Op) {
 		var err error
@@ -119,7 +120,7 @@ func (q *Quotas) OnRecall(s *session.Session, m *wire.QuotaRecall) {
 		if m.Seq == 0 {
 			err = q.follow(o, r)
 		} else if !m.Poll {
-			err = q.flush(o, r, release)
+			err = q.flush(o, r)
 		}
 		if m.Seq != 0 && err == nil {
 			err = q.reportUnlinked(o, r, release)
@@ -163,16 +164,24 @@ func (q *Quotas) follow(o *op.Op, r *realm) error {
 	return err
 }
 
-// flush makes the sizes of the files in r durable. Other hosts that use a deleted file would report an
-// old size for it, so that file counts as busy for this recall.
-func (q *Quotas) flush(o *op.Op, r *realm, release *wire.QuotaRelease) error {
+// unsentToHolders adds up the deleted files in r that other hosts may use, and whose sizes the rank may not have
+// had when it sent a recall. Those hosts would report an old size, so the files count as busy for that recall.
+// It must run before the rank's next message is handled, which may acknowledge such a size.
+func (q *Quotas) unsentToHolders(r *realm) (sum wire.QuotaAmount) {
+	for _, in := range q.filesIn(r) {
+		unsent := in.Buffer != nil || in.Dirty.Unsent() || in.Dirty.Flushes() > 0
+		if unsent && in.HeldElsewhere && in.Quota.Unlinked() && !in.Used() {
+			sum.Bytes += in.Attr.Size
+		}
+	}
+	return sum
+}
+
+// flush makes the sizes of the files in r durable.
+func (q *Quotas) flush(o *op.Op, r *realm) error {
 	var files []*inode.Inode
 	for _, in := range q.filesIn(r) {
-		unused := in.Quota.Unlinked() && !in.Used()
-		if unused && in.HeldElsewhere && (in.Buffer != nil || in.Dirty.Unsent() || in.Dirty.Flushes() > 0) {
-			release.Busy = release.Busy.Plus(wire.QuotaAmount{Bytes: in.Attr.Size})
-		}
-		if !unused || in.HeldElsewhere {
+		if !in.Quota.Unlinked() || in.Used() || in.HeldElsewhere {
 			files = append(files, in)
 			q.Data.Flush(in)
 		}

@@ -20,7 +20,6 @@ func (r *reclaim) reportChange(o *op.Op, ch *strandedChange) {
 	req, x := ch.call.Req, loss.Entry{Path: ch.path, Cause: op.ErrLost, FailsSyncs: true}
 	if ch.withheld {
 		x.Cause = errWithheld
-		x.FailsSyncs = !ch.onlyDeletes()
 	}
 	work := lostWork{number: r.Replies.Lost(o, r.Replies.Describe(ch.call), x)}
 	switch {
@@ -33,7 +32,13 @@ func (r *reclaim) reportChange(o *op.Op, ch *strandedChange) {
 		in.Errors.LoseData(r.life)
 		in.Save()
 	}
-	if x.FailsSyncs {
+	switch _, at := ch.call.Author(); {
+	case req.Op == wire.OpUnlink || req.Op == wire.OpRename:
+		r.Locks.NoteLostRemoval(r.Replies.Describe(ch.call).Inodes[0], at)
+	case work.file != nil && ch.resizes():
+		r.Locks.NoteLostRemoval(work.file.Location().Parent, at)
+	}
+	if !ch.withheld || !ch.onlyDeletes() { // a file that reappears stops nobody
 		r.loseChange(ch)
 		r.lostWork = append(r.lostWork, work)
 	}

@@ -18,13 +18,11 @@ type place struct {
 	ino wire.Ino
 }
 
-// placesAbove begins with the place of dir, and ends below the root or where the cache does.
+// placesAbove begins with the place of dir, and ends below the root or where the cache does. A directory that a
+// takeover has restored has no name until its next lookup.
 func (r *reclaim) placesAbove(dir wire.Ino) (places []place) {
 	for in := r.Inodes.Get(dir); in != nil && !in.IsRoot() && len(places) < maxPlaces; in = in.Parent() {
 		at := in.Location()
-		if at.Name == "" {
-			break
-		}
 		places = append(places, place{entryName{at.Parent, at.Name}, in.Ino})
 	}
 	return places
@@ -83,7 +81,7 @@ func (r *reclaim) isRescued(o *op.Op, m *moves, ch *strandedChange) bool {
 // leftAt goes by the directory's ctime, which a move sets.
 func (r *reclaim) leftAt(o *op.Op, origin *evictedSession, p place) (latest wire.Time) {
 	// A rank refuses a reclaim after any change of the directory, and a lookup without a flag would end the reclaim.
-	if r.leadsTo(o, origin, p, wire.ReqReplay) {
+	if p.name != "" && r.leadsTo(o, origin, p, wire.ReqReplay) {
 		return wire.Time{}
 	}
 	getattr := r.newCall(&wire.Request{Op: wire.OpGetattr, Ino: p.ino, Mask: inode.StatMask}, func(m *wire.Reply) {

@@ -140,10 +140,10 @@ func (r *reclaim) run(o *op.Op, trusted []*inode.Inode) {
 	for _, cl := range r.Sessions.EndReclaim() {
 		r.postponed = append(r.postponed, request.Of(cl))
 	}
+	r.Locks.StopIndexers(o)
 	for _, cl := range r.postponed {
 		r.restart(cl)
 	}
-	r.Locks.StopIndexers(o)
 }
 
 // awaitRanks waits for those that may have a part of the work.
@@ -303,9 +303,15 @@ func (r *reclaim) end(o *op.Op) {
 	}
 }
 
+// hasLost reports whether a lock request comes from somebody whom this reclaim has cost a lock of the file.
+func (r *reclaim) hasLost(cl *request.Call, in *inode.Inode) bool {
+	isBystander := cl.Through != nil && cl.Through.Lost() == nil && !in.Holders.Lost(holders.OwnerOf(cl.Req.Lock))
+	return in.Errors.LocksLost() == r.life && !isBystander
+}
+
 func (r *reclaim) restart(cl *request.Call) {
 	switch req, in := cl.Req, r.Inodes.Get(cl.Req.Ino); {
-	case req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock && in != nil && in.Errors.LocksLost() == r.life:
+	case req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock && in != nil && r.hasLost(cl, in):
 		cl.Fail(op.ErrLost)
 	case cl.Cancelled: // a signal has ended this wait for a lock, and no rank has it any more
 		cl.Reply = &wire.Reply{Errno: uint32(syscall.EINTR)}

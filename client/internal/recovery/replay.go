@@ -25,6 +25,13 @@ type step struct {
 	run    int // of file
 }
 
+func (s step) authors() []author.Author {
+	if s.file != nil {
+		return s.file.runs[s.run].Authors()
+	}
+	return []author.Author{s.by}
+}
+
 // replay restores each program's changes in their order, up to the first that is lost. It first finds
 // the losses that it can find without changing anything.
 func (r *reclaim) replay(o *op.Op) {
@@ -36,6 +43,9 @@ func (r *reclaim) replay(o *op.Op) {
 		r.protectFrom(beforeAll)
 	}
 	r.eachFile(o, existing, r.checkStores)
+	for _, f := range existing { // a program may have closed its lock while the reclaim waited
+		r.takeRelease(f.in)
+	}
 	for _, x := range r.releases {
 		if !unborn[x.ino] {
 			r.checkRelease(o, x, steps)
@@ -47,6 +57,8 @@ func (r *reclaim) replay(o *op.Op) {
 	var due []*strandedFile
 	births := r.births()
 	last, moves := newLastDeletions(steps, births), r.newMoves(births)
+	rewritten := findRewrites(steps)
+	r.foreseeConflicts(o, steps, births, rewritten)
 	for _, s := range steps {
 		// Data goes back in parallel, and at the latest before a request that could destroy its source.
 		if s.change != nil && !delegation.MakesInode(s.change.call.Req.Op) {
@@ -65,6 +77,9 @@ func (r *reclaim) replay(o *op.Op) {
 			r.loseChange(s.change)
 		case s.change != nil && (r.mustWithhold(s.change, births) || r.isRescued(o, moves, s.change)):
 			r.withhold(s.change)
+		case s.change != nil && s.change.destroysOlderFile(births) && r.losesNewVersion(s.change, rewritten):
+			r.withhold(s.change)
+			r.cut(s.by, s.at)
 		case s.change != nil && r.postponeDeletion(o, last, s):
 		case s.change != nil:
 			r.replayChange(o, s.change)
@@ -175,7 +190,16 @@ func (r *reclaim) hasLostLock(by author.Author) bool { return r.cuts.Covers(r.pr
 // covers reports whether a run is given up. Unless a lock is lost, any later change of its session that the
 // cluster has keeps the run, so that the program is left with a prefix.
 func (r *reclaim) covers(run author.Run) bool {
-	return r.isCut(run.By, run.At) && (!r.Env.Reached.Beyond(run.By, run.At) || r.hasLostLock(run.By))
+	return slices.ContainsFunc(run.Authors(), func(by author.Author) bool {
+		return r.isCut(by, run.At) && (!r.Env.Reached.Beyond(by, run.At) || r.hasLostLock(by))
+	})
+}
+
+// cutRun gives up a run, and the later changes of its authors.
+func (r *reclaim) cutRun(run author.Run) {
+	for _, by := range run.Authors() {
+		r.cut(by, run.At)
+	}
 }
 
 // cut gives up a program's changes from a point on.
@@ -192,7 +216,7 @@ func (r *reclaim) spreadCuts() {
 		r.spreadDue = false
 		for _, f := range r.files {
 			for _, run := range f.lostRuns(r.covers) {
-				r.cut(run.By, run.At)
+				r.cutRun(run)
 			}
 		}
 	}
@@ -218,7 +242,9 @@ func (r *reclaim) checkRelease(o *op.Op, x release, steps []step) {
 	const nobody = 1<<64 - 1
 	holder := r.processes.ProcessOf(x.By) // the file is closed, so a session stands in for a locker that has ended
 	mayRelyOnIt := func(s step) bool {
-		return s.at <= x.At && (r.processes.UnderLock(s.by, holder) || r.processes.LeftNoTrace(s.by))
+		return s.at <= x.At && slices.ContainsFunc(s.authors(), func(by author.Author) bool {
+			return r.processes.UnderLock(by, holder) || r.processes.LeftNoTrace(by)
+		})
 	}
 	if !slices.ContainsFunc(steps, mayRelyOnIt) {
 		return

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"syscall"
@@ -10,10 +11,12 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/holders"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -44,6 +47,8 @@ type strandedFile struct {
 	unlocked    bool // the rank has yet to grant the file's locks again
 	lost        bool
 	asked       []wire.FileLock // that the rank may have granted again
+	// refused has the owners of the locks that the rank has refused, if the other owners can keep theirs.
+	refused map[holders.Owner]bool
 }
 
 // strand takes the buffer out of in, if the eviction costs it anything.
@@ -81,6 +86,7 @@ func (r *reclaim) strand(in *inode.Inode) {
 	f.mapped = in.Mapping.MayBeDirty()
 	f.unlinked = unlinked
 	f.unlocked = !in.Locks.Empty()
+	f.refused = nil
 }
 
 // retake takes back a flush that rank has not applied, unless a truncation has outdated it.
@@ -114,17 +120,28 @@ func (r *reclaim) restore(o *op.Op, f *strandedFile) {
 	}
 }
 
-func (r *reclaim) relock(o *op.Op, f *strandedFile) error {
-	locks := slices.Collect(f.in.Locks.All())
+// relock asks for all locks of a file, and returns the first refusal.
+func (r *reclaim) relock(o *op.Op, f *strandedFile) (refusal error) {
+	locks, refused := slices.Collect(f.in.Locks.All()), map[holders.Owner]bool{}
+	// A loss of the file's data concerns all its owners, and a program that uses the library is the only one.
+	eachAlone := !f.unstored && r.Env.State != nil
 	f.unlocked = len(locks) > 0
 	for i, l := range locks {
 		l.Ticket, f.asked = 0, locks[:i+1]
 		req := &wire.Request{Op: wire.OpSetlk, Flags: wire.ReqReclaim, Ino: f.in.Ino, Lock: l}
-		if err := r.ask(o, f.rank, r.newCall(req, func(*wire.Reply) { f.unlocked = i < len(locks)-1 })); err != nil {
+		err := r.ask(o, f.rank, r.newCall(req, func(*wire.Reply) { f.unlocked = i < len(locks)-1 || len(refused) > 0 }))
+		if err != nil && (!eachAlone || r.over()) {
 			return err
 		}
+		if err != nil {
+			refused[holders.OwnerOf(l)] = true
+			refusal = cmp.Or(refusal, err)
+		}
 	}
-	return nil
+	if refusal != nil {
+		f.refused = refused
+	}
+	return refusal
 }
 
 var errNoBuffering = errors.New("the rank does not grant Fb")
@@ -212,8 +229,10 @@ func (r *reclaim) lose(f *strandedFile) {
 
 func (r *reclaim) loseLocks(f *strandedFile) {
 	in := f.in
+	isKept := func(l wire.FileLock) bool { return f.refused != nil && !f.refused[holders.OwnerOf(l)] }
+	lost := slices.DeleteFunc(slices.Collect(in.Locks.All()), isKept)
 	var lockers []author.Author
-	for l := range in.Locks.All() {
+	for _, l := range lost {
 		losers := in.EnsureHolders().Lose(r.search, in.Ino, l)
 		for _, holder := range losers {
 			r.cuts.AddLock(holder)
@@ -224,10 +243,22 @@ func (r *reclaim) loseLocks(f *strandedFile) {
 	if in.IsFile() && !in.Use.Opens().Any() { // no close will come
 		in.Holders.CloseAll()
 	}
-	in.Errors.LoseLocks(r.life)
-	in.Locks.Clear(in.LockMirror())
+	bystanders := in.Holders.Bystanders(r.search, in.Ino)
+	if f.unstored && !f.recoverable { // the loss of the data ends all writing
+		bystanders = slices.DeleteFunc(bystanders, func(h *mountstate.File) bool { return h.Write })
+	}
+	in.Errors.LoseLocks(r.life, bystanders)
+	for _, l := range lost {
+		l.Type = wire.LockUnlock
+		in.Locks.Grant(in.LockMirror(), l)
+	}
+	if in.Locks.Empty() {
+		in.Locks.Clear(in.LockMirror())
+	}
 	for _, l := range f.asked {
-		r.Locks.UnlockOwner(in, l.Owner, l.Flock)
+		if !isKept(l) {
+			r.Locks.UnlockOwner(in, l.Owner, l.Flock)
+		}
 	}
 	r.Env.Losses.Add(loss.Entry{What: loss.Locks, Ino: in.Ino, Path: f.path, Owner: in.LockUID, By: slices.Compact(lockers), Cause: op.ErrLost})
 	r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: the file's locks are lost")
@@ -255,6 +286,11 @@ func (r *reclaim) loseData(f *strandedFile) {
 		x.Bytes = uint64(rest.Bytes())
 		x.Guards = true
 		in.Errors.LoseData(r.life)
+		var first author.Order
+		if len(runs) > 0 {
+			first = runs[0].At
+		}
+		r.Locks.NoteLostWrite(in.Ino, first)
 		in.Blocks.Forget()
 		work.number = in.Lose(x)
 		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Uint64("bytes", x.Bytes).
@@ -266,7 +302,7 @@ func (r *reclaim) loseData(f *strandedFile) {
 	}
 	if stops {
 		for _, run := range runs {
-			r.cut(run.By, run.At)
+			r.cutRun(run)
 		}
 		r.lostWork = append(r.lostWork, work)
 	}

@@ -57,6 +57,8 @@ type Call struct {
 	OnReply func(in *inode.Inode)
 	// OnAbandon runs exclusively when the caller stops waiting.
 	OnAbandon func()
+	// Through is the open file of a program's lock request, and otherwise nil.
+	Through *inode.Handle
 	// SavedUnlock makes a successor process unlock, until there is a reply.
 	SavedUnlock *mountstate.Lock
 
@@ -245,6 +247,12 @@ func (cl *Call) abandon(o *op.Op) bool {
 		cl.OnAbandon()
 	}
 	return true
+}
+
+// Detach lets the kernel's request end before the call does. It may release the locks of o meanwhile.
+func (cl *Call) Detach(o *op.Op) {
+	defer o.SetExclusive(o.SetExclusive(true))
+	cl.Progress = nil
 }
 
 // Do runs a request. The caller releases the call.

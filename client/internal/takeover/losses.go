@@ -72,6 +72,7 @@ func (r *Resumption) recordLostData(processes *author.Processes, evicted bool) {
 			if evicted { // which begins the next life
 				in.Errors.LoseData(r.Sessions.Life + 1)
 			}
+			r.Locks.NoteLostWrite(in.Ino, 0)
 			x.Guards = true
 			n := r.lose(in, x)
 			if len(x.By) > 0 { // version 0.6.0 has saved no writers
@@ -147,6 +148,12 @@ func (r *Resumption) recordLostChange(o *op.Op, processes *author.Processes, cha
 	}
 	n := r.Replies.Lost(o, change, loss.Entry{Path: where, Cause: errNotConfirmed, FailsSyncs: true})
 	r.Env.Losses.Stop(n, openForWriting(file), processes, nil)
+	switch {
+	case change.Op == wire.OpUnlink || change.Op == wire.OpRename:
+		r.Locks.NoteLostRemoval(change.Inodes[0], 0)
+	case change.Op == wire.OpSetattr && named != nil: // it may have been a truncation
+		r.Locks.NoteLostRemoval(named.Location().Parent, 0)
+	}
 	if named != nil {
 		r.unnamed = append(r.unnamed, unnamedLoss{number: n, in: named, name: name})
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
+	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
@@ -88,7 +89,7 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 // keepsPages reports whether the caps that a rank has kept let pages be written back whole. It keeps those of a
 // file with unflushed changes even if other hosts write that file too.
 func (r *Resumption) keepsPages(in *inode.Inode, kept caps.Bits) bool {
-	if !slices.Contains(r.mapped, in.Ino) {
+	if _, mapped := slices.BinarySearch(r.mapped, in.Ino); !mapped {
 		return false
 	}
 	return !in.Saved.Unsynced || r.unflushed[in.Ino].survives() && kept.Has(caps.FileBuffer)
@@ -113,6 +114,7 @@ func (r *Resumption) restoreLocks() (unlocks []*mountstate.Lock) {
 			unlocks = append(unlocks, l)
 		} else {
 			in := r.Inodes.Ensure(l.Ino)
+			in.Holders.NoteLock(heldlocks.LockOf(l))
 			in.Locks.Restore(in.LockMirror(), l)
 		}
 	}

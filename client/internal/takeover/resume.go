@@ -28,7 +28,7 @@ type Resumption struct {
 	ranks        map[*session.Session]*resumedRank
 	inFlight     []*mountstate.Progress
 	inherited    []mountstate.Message
-	open, mapped []wire.Ino
+	open, mapped []wire.Ino // mapped is sorted
 	unflushed    map[wire.Ino]*unflushedFile
 	unnamed      []unnamedLoss
 }
@@ -79,6 +79,7 @@ func (r *Resumption) Connect(ctx context.Context, inFlight []*mountstate.Progres
 			r.mapped = append(r.mapped, in.Ino)
 		}
 	}
+	slices.Sort(r.mapped)
 	close(r.ready)
 	return r.awaitRanks(ctx, o)
 }

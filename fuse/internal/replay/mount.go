@@ -32,6 +32,8 @@ type Names interface {
 	// Top is the node id of the root.
 	Top() uint64
 	Ino(node uint64) wire.Ino
+	// ShownIno is the st_ino of an inode.
+	ShownIno(wire.Ino) uint64
 	// Path names a node for people.
 	Path(node uint64) string
 	// PathInMountTable is a directory's path as mountinfo would have it.

@@ -396,7 +396,7 @@ func (r *Replayer) edit(at entry, s *scene, c wire.Change) error {
 		if err != nil || unix.Mkdev(x.Dev_major, x.Dev_minor) != r.dev {
 			return err
 		}
-		if x.Ino == uint64(c.Ino) && c.Name != "" {
+		if x.Ino == r.mount.ShownIno(c.Ino) && c.Name != "" {
 			r.edited = c
 		}
 		if x.Mode&unix.S_IFMT != unix.S_IFREG {

@@ -26,6 +26,17 @@ var seeks = []int{unix.SYS_LSEEK}
 
 var chowns = append([]int{unix.SYS_FCHOWN, unix.SYS_FCHOWNAT}, oldChowns...)
 
+// copyUps may make overlayfs copy a file up, and change no owner otherwise. A 32-bit program has other numbers, so
+// those of its chowns are left out.
+var copyUps = slices.DeleteFunc(slices.Concat(walks, oldChanges, []int{
+	unix.SYS_UTIMENSAT, unix.SYS_TRUNCATE, unix.SYS_FCHMOD, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2,
+	unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
+	unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR, unix.SYS_REMOVEXATTRAT,
+}), func(call int) bool { return slices.Contains(chownsOf32Bits, call) })
+
+// chownsOf32Bits are those of i386 and ARM.
+var chownsOf32Bits = []int{16, 95, 182, 198, 207, 212, 298, 325}
+
 // stacksVisible is false without CAP_SYS_ADMIN, and on kernels without CONFIG_STACKTRACE.
 var stacksVisible = sync.OnceValue(func() bool {
 	_, err := os.ReadFile("/proc/self/stack")
@@ -63,6 +74,19 @@ func Call(thread uint32) string {
 // Chowns tells chown(-1, -1) from a write that clears set-id bits. Both arrive as a SETATTR of nothing. The
 // safe answer is false, which changes nothing.
 func Chowns(thread uint32) bool { return waitsIn(thread, chowns) }
+
+// CopiesUp reports whether a thread that changes an owner does so for overlayfs. The safe answer is false.
+// Only the kernel's stack shows that for a 32-bit program or an ioctl.
+func CopiesUp(thread uint32) bool {
+	if waitsIn(thread, copyUps) {
+		return true
+	}
+	if call, _ := readCall(thread); call == nil || !stacksVisible() { // it may show the stack of its previous request
+		return false
+	}
+	stack, err := stackFiles.read(thread, 4096)
+	return err == nil && bytes.Contains(stack, []byte(" ovl_copy_up"))
+}
 
 // SyncsFileSystem reports whether a thread waits in syncfs(2). The safe answer is false.
 func SyncsFileSystem(thread uint32) bool { return waitsIn(thread, []int{unix.SYS_SYNCFS}) }

@@ -5,3 +5,5 @@ package thread
 var oldWalks []int
 
 var oldChowns []int
+
+var oldChanges []int

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"syscall"
 	"time"
 )
 
@@ -26,7 +27,10 @@ type Process struct {
 }
 
 // StartProcess runs the calling program again, as a worker. It needs root.
-func StartProcess(id Identity) (*Process, error) {
+func StartProcess(id Identity) (*Process, error) { return startProcess(id, nil) }
+
+// startProcess runs the worker in a new user namespace, if that has ids.
+func startProcess(id Identity, ids []syscall.SysProcIDMap) (*Process, error) {
 	who, err := json.Marshal(id)
 	if err != nil {
 		return nil, err
@@ -35,6 +39,10 @@ func StartProcess(id Identity) (*Process, error) {
 	// A preemption signal would interrupt FUSE requests, which the local file system never sees.
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s", workerEnv, who), "GODEBUG=asyncpreemptoff=1")
 	cmd.Stderr = os.Stderr
+	if ids != nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER, UidMappings: ids, GidMappings: ids,
+			GidMappingsEnableSetgroups: true, Credential: &syscall.Credential{}}
+	}
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/wire"
 	"golang.org/x/sys/unix"
 )
 
@@ -34,12 +36,26 @@ func Start(a, b, local string, servers []int) (*Runner, error) {
 // StartSquashed is Start for mounts that squash root, if admin is the same directory on one that does not.
 // The steps of root are then made by the user that it would become, on both sides.
 func StartSquashed(a, b, admin, local string, servers []int) (*Runner, error) {
-	r := &Runner{mounts: [2]string{a, b}, local: [2]string{local, local}, team: team{servers: servers, admin: admin}}
+	t := team{servers: servers, admin: admin}
+	if admin != "" {
+		t.owner = wire.Nobody
+	}
+	return start([2]string{a, b}, local, t, nil)
+}
+
+// StartRootless is StartSquashed for processes in user namespaces, as those of a rootless container are. The first
+// range of ids has their root.
+func StartRootless(a, b, admin, local string, servers []int, ids []syscall.SysProcIDMap) (*Runner, error) {
+	return start([2]string{a, b}, local, team{servers: servers, admin: admin, owner: ids[0].HostID}, ids)
+}
+
+func start(mounts [2]string, local string, t team, ids []syscall.SysProcIDMap) (*Runner, error) {
+	r := &Runner{mounts: mounts, local: [2]string{local, local}, team: t}
 	for _, id := range identities {
-		if id.UID == 0 {
-			id.UID = r.team.owner()
+		if id.UID == 0 && ids == nil {
+			id.UID = t.owner
 		}
-		p, err := StartProcess(id)
+		p, err := startProcess(id, ids)
 		if err != nil {
 			return nil, errors.Join(err, r.Close())
 		}

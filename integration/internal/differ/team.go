@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // stepLimit is how long a step may take before the run ends with os.ErrDeadlineExceeded.
@@ -20,14 +18,7 @@ type team struct {
 	processes []*Process
 	servers   []int  // pids
 	admin     string // see StartSquashed
-}
-
-// owner is the user and group of a program's directory.
-func (t team) owner() int {
-	if t.admin != "" {
-		return wire.Nobody
-	}
-	return 0
+	owner     int    // the user and group of a program's directory
 }
 
 func (t team) reset(dirs [2]string) error {
@@ -67,7 +58,10 @@ func (t team) execute(p program, roots [2]string, o order) (trace, error) {
 		return tr, err
 	}
 	dirs := [2]string{dir, filepath.Join(roots[1], filepath.Base(dir))}
-	if err := errors.Join(os.Chown(dir, t.owner(), t.owner()), os.Chmod(dir, 0o777), t.reset(dirs)); err != nil {
+	if t.admin != "" && roots[0] != roots[1] {
+		dir = filepath.Join(t.admin, filepath.Base(dir))
+	}
+	if err := errors.Join(os.Chown(dir, t.owner, t.owner), os.Chmod(dir, 0o777), t.reset(dirs)); err != nil {
 		return tr, err
 	}
 	var local *localTree
@@ -77,9 +71,6 @@ func (t team) execute(p program, roots [2]string, o order) (trace, error) {
 	tr.began = time.Now().UnixNano()
 	if err := errors.Join(t.play(p, o, local, tr.results), local.close()); err != nil {
 		return tr, err
-	}
-	if t.admin != "" && local == nil {
-		dir = filepath.Join(t.admin, filepath.Base(dir))
 	}
 	return tr, errors.Join(t.reset(dirs), os.RemoveAll(dir))
 }

@@ -118,6 +118,9 @@ func (c *Call) MayChange(dir *Node) error { return c.May(dir.Ino, perm.Write|Sea
 
 // MayRemove checks the right to take ino out of dir.
 func (c *Call) MayRemove(dir, ino wire.Ino) error {
+	if err := c.checkNoRecord(dir, ino); err != nil {
+		return err
+	}
 	if err := c.May(dir, perm.Write|Search); err != nil || c.Creds.Capable(unix.CAP_FOWNER) {
 		return err
 	}

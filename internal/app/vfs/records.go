@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Record looks up a record of Capstan's own, or a directory of them, and applies ownrecords.Check. dir is
@@ -48,11 +49,27 @@ func (c *Call) RecordsDir(fromRoot string, create bool) (_ *Node, err error) {
 	return c.Record(parent, fromRoot, syscall.S_IFDIR)
 }
 
-// HideRecords makes the names of the trees of records in the session's root fail with EACCES, whatever the
-// caller's rights and whichever link leads there.
+// HideRecords makes the names of the trees of records in the session's root and in snapshots fail with EACCES,
+// whatever the caller's rights and whichever link leads there.
 func (c *Call) HideRecords() { c.hidesRecords = true }
 
 // Hides reports whether HideRecords applies to a place.
 func (c *Call) Hides(p Place) bool {
-	return c.hidesRecords && p.Dir.Ino == c.Session.root.Ino && ownrecords.InTree(p.Name)
+	return c.hidesRecords && (p.Dir.Ino == c.Session.root.Ino || client.InSnapshot(p.Dir.Ino)) && ownrecords.InTree(p.Name)
+}
+
+// checkNoRecord refuses the removal of an adopted volume's record, if HideRecords applies.
+func (c *Call) checkNoRecord(dir, ino wire.Ino) error {
+	if !c.hidesRecords {
+		return nil
+	}
+	f, err := c.Permissions(ino)
+	if err != nil || !ownrecords.IsVolumeRecord(f) {
+		return err
+	}
+	volumes, err := c.Lookup(Place{Dir: c.Root(), Name: ownrecords.Volumes})
+	if volumes != nil && volumes.Ino == dir && c.Root().Ino == wire.RootIno {
+		return syscall.EACCES
+	}
+	return err
 }

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,6 +35,7 @@ type Session struct {
 	Creds    perm.Creds
 	Umask    uint32
 	ReadOnly bool   // by its key
+	Squashed bool   // its key squashes root
 	RootPath string // where its root lies in the file system
 
 	env    *connect.Env
@@ -71,7 +71,8 @@ func connectWith(ctx context.Context, e *connect.Env, name, subdir string, idleI
 		return nil, err
 	}
 	s := &Session{env: e, RootPath: "/" + strings.TrimLeft(subdir, "/"), Umask: processUmask(), ReadOnly: key != nil && key.ReadOnly}
-	if err := s.adoptCreds(key != nil && key.RootSquash); err != nil {
+	s.Squashed = key != nil && key.RootSquash
+	if err := s.adoptCreds(s.Squashed); err != nil {
 		return nil, err
 	}
 	host, err := os.Hostname()
@@ -108,7 +109,7 @@ func (s *Session) adoptCreds(squash bool) error {
 	}
 	if squash {
 		k.Squash()
-		creds = perm.Creds{UID: k.UID, GID: k.GID, Groups: slices.DeleteFunc(creds.Groups, func(gid uint32) bool { return gid == 0 })}
+		creds = creds.Squashed()
 	}
 	s.caller, s.Creds = k, creds
 	return nil

@@ -193,6 +193,7 @@ var Defs = []Def{
 	d("mount_revokes_open", Gauge, "mount", "Revokes in progress."),
 	d("mount_caps_valid_seconds", Gauge, "mount", "Session validity left; negative when expired."),
 	d("mount_pending_losses", Gauge, "mount", "Entries of `capstan lost` that make a sync fail."),
+	d("mount_shared_mappings", Gauge, "mount", "Files, up to 64, in whose mappings a lock can hang between hosts."),
 	d("mount_sessions_total", Counter, "mount", "Sessions opened; rises after an eviction."),
 }
 

@@ -90,10 +90,11 @@ const (
 	Applied                 // it did
 	Locking                 // Tid may wait for a file lock at Rank
 	Uncertain               // nobody can tell whether it took effect
-	Written                 // the data of a write was accepted
+	Written                 // the data of a write was accepted, or a range was zeroed
 	Storing                 // it is on its way to the OSDs, where other hosts may read and overwrite it
 	Deleting                // the snapshot of Ino whose id is Tid
 	Appending               // to the buffer of Ino; the write was accepted if the saved size has reached Tid
+	Copied                  // the first Tid bytes of a range, and nothing else is on its way to the OSDs
 )
 
 // Inode is an inode that the kernel knows or knew, with its last known attributes.
@@ -123,7 +124,7 @@ type Inode struct {
 type File struct {
 	Handle     uint64
 	Ino        wire.Ino
-	Life       uint64 // Header.Life at the open
+	Life       uint64 // Header.Life at the open, or at a loss of locks that has spared it
 	ErrorsSeen uint64 // of a file in a snapshot, which has no errors: its directory
 
 	Read, Write, Append, Direct bool

@@ -77,8 +77,19 @@ type State struct {
 	Unflushed    Table[Unflushed]
 	Buffers      Buffers
 
+	// Unfold is set on a mount that folds inode numbers. It returns the open file that has one, or 0.
+	Unfold func(shown uint64) wire.Ino
+
 	header []byte
 	fd     int
+}
+
+// InoOf returns the open file for an inode number that /proc shows.
+func (s *State) InoOf(shown uint64) wire.Ino {
+	if s.Unfold != nil {
+		return s.Unfold(shown)
+	}
+	return wire.Ino(shown)
 }
 
 // New returns an empty state.

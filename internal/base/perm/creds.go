@@ -155,10 +155,41 @@ func mapped(ranges []idRange, id uint32) bool {
 	return slices.ContainsFunc(ranges, func(r idRange) bool { return id >= r.first && id-r.first < r.count })
 }
 
-// Squashed returns the credentials under a key that squashes root: without its ids and without capabilities.
+// Squashed returns the credentials under a key that squashes root. They lack id 0, and all capabilities but those
+// in a user namespace that leaves root out.
 func (c Creds) Squashed() Creds {
 	groups := slices.DeleteFunc(slices.Clone(c.Groups), func(gid uint32) bool { return gid == 0 })
-	return Creds{UID: wire.SquashID(c.UID), GID: wire.SquashID(c.GID), Groups: groups, Exact: c.Exact}
+	squashed := Creds{UID: wire.SquashID(c.UID), GID: wire.SquashID(c.GID), Groups: groups, Exact: c.Exact}
+	if c.nested && !mapped(c.uids, 0) {
+		squashed.Caps, squashed.nested = c.Caps, true
+		squashed.uids, squashed.gids = c.uids, withoutRoot(c.gids)
+	}
+	return squashed
+}
+
+func withoutRoot(ranges []idRange) []idRange {
+	ranges = slices.Clone(ranges)
+	for i, r := range ranges {
+		if r.first == 0 && r.count > 0 {
+			ranges[i] = idRange{first: 1, count: r.count - 1}
+		}
+	}
+	return ranges
+}
+
+// Rootless reports whether a thread is in a nested user namespace, in which neither it nor anybody else can act
+// as root or as a member of root's group.
+func Rootless(tid uint32) bool {
+	dir := fmt.Sprintf("/proc/%d/", tid)
+	c, nested := OutsideNamespace(tid)
+	return nested && c.Exact && c.UID != 0 && !c.InGroup(0) &&
+		!mapped(parseIDMap(contents(dir+"uid_map")), 0) && !mapped(parseIDMap(contents(dir+"gid_map")), 0)
+}
+
+// RootlessOver reports whether a thread is Rootless, and the capabilities of its namespace would apply to f.
+func RootlessOver(tid uint32, f File) bool {
+	dir := fmt.Sprintf("/proc/%d/", tid)
+	return Rootless(tid) && mapped(parseIDMap(contents(dir+"uid_map")), f.UID) && mapped(parseIDMap(contents(dir+"gid_map")), f.GID)
 }
 
 // InGroup reports whether gid is the primary or a supplementary group.

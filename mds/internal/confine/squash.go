@@ -1,6 +1,7 @@
 package confine
 
 import (
+	"encoding/binary"
 	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -33,9 +34,18 @@ func needsPrivilege(m *wire.Request) bool {
 		return m.Mode&record.ModeType == record.ModeBlock || m.Mode&record.ModeType == record.ModeChar && m.Rdev != 0
 	case wire.OpSetxattr, wire.OpRmxattr:
 		return m.InodeFlags != nil || strings.HasPrefix(m.Xname, "trusted.") ||
-			m.Op == wire.OpSetxattr && m.Xname == "security.capability"
+			m.Op == wire.OpSetxattr && m.Xname == capabilityXattr && !isForUserNamespace(m.Xval)
 	}
 	return false
+}
+
+const capabilityXattr = "security.capability"
+
+// isForUserNamespace reports whether file capabilities hold only where another user than root is root. That is
+// struct vfs_ns_cap_data of revision 3, with its root id at the end.
+func isForUserNamespace(value []byte) bool {
+	const size, revision = 24, 3
+	return len(value) == size && value[3] == revision && binary.LittleEndian.Uint32(value[size-4:]) != 0
 }
 
 // checkSquashed judges m by the inode m.Ino. It drops a setgid bit for root's group from m, as
@@ -56,7 +66,8 @@ func checkSquashed(m *wire.Request, in Inode) errno.Code {
 	case wire.OpSetattr:
 		return checkSetattr(m, in)
 	case wire.OpSetxattr, wire.OpRmxattr:
-		if in.UID == 0 && !strings.HasPrefix(m.Xname, "user.") && m.Xname != "security.capability" {
+		killsCapabilities := m.Op == wire.OpRmxattr && m.Xname == capabilityXattr // as any write does
+		if in.UID == 0 && !strings.HasPrefix(m.Xname, "user.") && !killsCapabilities {
 			return errno.EPERM
 		}
 		if in.GID == 0 {
@@ -89,7 +100,7 @@ func checkSetattr(m *wire.Request, in Inode) errno.Code {
 	if m.Set&wire.SetGID != 0 {
 		gid = m.Attr.GID
 	}
-	if m.Set&wire.SetUID != 0 && m.Attr.UID != in.UID || gid == 0 && in.GID != 0 || in.UID == 0 && m.Set&ownerOnly != 0 {
+	if m.Set&wire.SetUID != 0 && m.Attr.UID == 0 || gid == 0 && in.GID != 0 || in.UID == 0 && m.Set&ownerOnly != 0 {
 		return errno.EPERM
 	}
 	if gid == 0 {

@@ -137,16 +137,17 @@ const lostWriter = math.MaxUint64
 
 // ProbeRange recovers the size that s has left in its range. The session may live on, so the range is
 // journaled as that of a dead one. A successor of this rank then repeats the probe.
-func (c *Caps) ProbeRange(s *sessions.Session, in *cache.Inode) {
+// It reports whether s had a range.
+func (c *Caps) ProbeRange(s *sessions.Session, in *cache.Inode) bool {
 	if !in.IsReg() || RangeEnd(in, s) == 0 {
-		return
+		return false
 	}
 	ranges := slices.Clone(in.Rec.Ranges)
 	ranges[rangeIndex(in, s)].Session = lostWriter
 	in.Rec.Ranges = ranges
 	c.Updates.SubmitInode(in)
-	c.Host.Abandoned(s.Mount(), in)
 	c.Sizes.probe(in)
+	return true
 }
 
 func (d *Deps) extend(in *cache.Inode, size uint64) {

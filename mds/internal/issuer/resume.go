@@ -72,7 +72,9 @@ func (c *Caps) probeAfterCrash(s *sessions.Session, in *cache.Inode, rec *caps.R
 	case m.DropsChanges && Delegate(in) == rec:
 		c.Host.Abandoned(s.Mount(), in)
 	case rec.MaxSize != 0 && RangeEnd(in, s) != 0:
-		c.ProbeRange(s, in)
+		if c.ProbeRange(s, in) && m.DropsChanges { // otherwise the successor reports what it has lost
+			c.Host.Abandoned(s.Mount(), in)
+		}
 	default:
 		c.Sizes.probeMapping(s, in, rec)
 	}

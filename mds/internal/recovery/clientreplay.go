@@ -147,7 +147,9 @@ func (r *Recovery) probeDroppedFlushes() {
 				continue
 			}
 			if in := r.cached(flush.Ino); in != nil && in.Primary() != nil && in.Caps.Get(s.ID()) == nil {
-				r.Caps.ProbeRange(s, in)
+				if r.Caps.ProbeRange(s, in) {
+					r.Caps.Host.Abandoned(s.Mount(), in)
+				}
 				r.Caps.Refresh(in)
 			}
 		}

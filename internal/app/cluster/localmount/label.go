@@ -1,8 +1,12 @@
 package localmount
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
+	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
@@ -14,13 +18,14 @@ type mountLabel struct {
 	Cluster string `json:"cluster"`
 	PID     int    `json:"pid"`
 	Start   uint64 `json:"start"` // as in Process: device numbers are reused
+	Conf    string `json:"conf,omitempty"`
 }
 
 func labelPath(dev string) string { return strings.TrimSuffix(ControlSocket(dev), ".sock") + ".json" }
 
-// WriteLabel records that this process serves the mount dev of a cluster.
-func WriteLabel(dev, cluster string) error {
-	b, err := json.Marshal(mountLabel{cluster, os.Getpid(), proc.StartTime(os.Getpid())})
+// WriteLabel records that this process serves the mount dev of a cluster, with a configuration file.
+func WriteLabel(dev, cluster, conf string) error {
+	b, err := json.Marshal(mountLabel{cluster, os.Getpid(), proc.StartTime(os.Getpid()), conf})
 	if err != nil {
 		return err
 	}
@@ -43,4 +48,49 @@ func (m *Info) MayBelongTo(cluster string) bool {
 	}
 	l, ok := m.label()
 	return !ok || l.Cluster == cluster
+}
+
+// Configuration returns the file with which this user has mounted, or "" if that is not known.
+func (m *Info) Configuration() string {
+	l, _ := m.label() // without a label it is empty
+	return l.Conf
+}
+
+// ConfigurationFor returns the Configuration of the mount in which a process waits. Otherwise it prefers a mount
+// whose file the process has mapped, since no mount sees a wait for a lock in there.
+func ConfigurationFor(pid int) (conf string) {
+	all, err := List()
+	if err != nil {
+		return ""
+	}
+	for _, m := range all {
+		own := m.Configuration()
+		if own != "" && pid > 0 && m.keepsWaiting(pid) {
+			return own
+		}
+		conf = cmp.Or(conf, own)
+	}
+	for _, m := range all {
+		if own := m.Configuration(); own != "" && m.isSharedWith(pid) {
+			return own
+		}
+	}
+	return conf
+}
+
+// isSharedWith reports whether a process has a shared mapping of one of the mount's files.
+func (m *Info) isSharedWith(pid int) bool {
+	return slices.ContainsFunc(proc.SharedMappings(pid), func(x proc.Mapping) bool { return x.Dev == m.Dev })
+}
+
+// keepsWaiting is also true for a mount that does not answer.
+func (m *Info) keepsWaiting(pid int) bool {
+	var report struct{ Waits []struct{ PID int } }
+	if Ask(context.Background(), ControlSocket(m.Dev), "waits", &report) != nil {
+		return true
+	}
+	return slices.ContainsFunc(report.Waits, func(w struct{ PID int }) bool {
+		_, err := os.Stat(fmt.Sprintf("/proc/%d/task/%d", pid, w.PID))
+		return err == nil
+	})
 }

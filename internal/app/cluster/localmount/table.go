@@ -3,6 +3,7 @@
 package localmount
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/fullpath"
 )
+
+// ErrNotOnMount follows a path that is on another kind of file system.
+var ErrNotOnMount = errors.New("is not in a Capstan mount")
 
 // Holding is Containing for a path that may lead through symbolic links. It looks at the file system,
 // unless the path is that of a mountpoint.
@@ -35,6 +39,15 @@ func Holding(path string) (*Info, error) {
 
 // Containing finds the Capstan mount that contains path. It only compares names, so it cannot hang.
 func Containing(path string) (*Info, error) {
+	best, err := containing(path)
+	if err == nil && (best == nil || !best.isCapstan()) {
+		return nil, fmt.Errorf("%s lies on no Capstan mount (symbolic links to one are not followed)", path)
+	}
+	return best, err
+}
+
+// containing finds a mount of any type, or returns nil.
+func containing(path string) (*Info, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {
 		return nil, err
@@ -50,9 +63,6 @@ func Containing(path string) (*Info, error) {
 			best = m
 		}
 	}
-	if best == nil || !best.isCapstan() {
-		return nil, fmt.Errorf("%s lies on no Capstan mount (symbolic links to one are not followed)", path)
-	}
 	return best, nil
 }
 
@@ -62,6 +72,7 @@ func (m *Info) isCapstan() bool { return m.Type == "fuse.capstan" }
 type Info struct {
 	Point, Type, Source string
 	Dev                 string // major:minor of st_dev
+	Root                string // the directory of its file system that it shows
 }
 
 // List lists what is mounted in our name space.
@@ -76,7 +87,7 @@ func List() ([]Info, error) {
 		left, right, ok := strings.Cut(strings.TrimSpace(line), " - ")
 		l, r := strings.Fields(left), strings.Fields(right)
 		if ok && len(l) >= 5 && len(r) >= 2 {
-			out = append(out, Info{Point: unescape(l[4]), Type: r[0], Source: unescape(r[1]), Dev: l[2]})
+			out = append(out, Info{Point: unescape(l[4]), Type: r[0], Source: unescape(r[1]), Dev: l[2], Root: unescape(l[3])})
 		}
 	}
 	return out, nil

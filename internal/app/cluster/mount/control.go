@@ -24,7 +24,7 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	if err := localmount.MakePrivateDir(localmount.ControlDir()); err != nil {
 		return nil, err
 	}
-	if err := localmount.WriteLabel(m.dev, m.mons.OSDMap().Cluster.String()); err != nil {
+	if err := localmount.WriteLabel(m.dev, m.mons.OSDMap().Cluster.String(), m.env.Conf.Path); err != nil {
 		return nil, err
 	}
 	// A predecessor, or the process of an earlier mount with this number, may not have ended yet.
@@ -41,6 +41,7 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 			OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, KernelFeatures: strings.Fields(m.server.Negotiated()),
 			Client: m.client.Instance().String(), Metrics: m.env.Metrics.Addr(),
 			Data: m.client.Stats(), LocalLocks: m.LocalLocks(), Generation: m.generation, Spec: m.spec,
+			SharedMappings: m.client.SharedMappings(),
 		}, nil
 	})
 	reg.Register("metrics", func(json.RawMessage) (any, error) {
@@ -116,6 +117,7 @@ type statusReply struct {
 	Mountpoint     string       `json:"mountpoint"`
 	OSDEpoch       wire.Epoch   `json:"osd_epoch"`
 	PID            int          `json:"pid"`
+	SharedMappings []string     `json:"shared_mappings"`
 	Spec           *Spec        `json:"spec,omitempty"`
 	Started        time.Time    `json:"started"`
 }

@@ -48,6 +48,7 @@ func mountMetrics(cl *client.Client, server *fuse.Server) metrics.Source {
 		k.Put("mount_revokes_open", float64(m.Revoking))
 		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
 		k.Put("mount_pending_losses", float64(m.PendingLosses))
+		k.Put("mount_shared_mappings", float64(len(cl.SharedMappings())))
 		k.Count("mount_sessions_total", m.Lives)
 		report.ObjecterMetrics(k, &m.Objects)
 	}

@@ -136,6 +136,12 @@ func (s *snapshot) whyPID(out *Chains, pid int) {
 	if len(out.Chains) > 0 {
 		return
 	}
+	for t := range tids {
+		if wait := s.futexWait(pid, t); wait != nil {
+			out.Chains = append(out.Chains, s.process(pid, wait))
+			return
+		}
+	}
 	// No responsive mount knows the process. It may be blocked in an unresponsive one.
 	wchan := ""
 	for t := range tids {

@@ -138,6 +138,11 @@ func TestABucketOfTheRootHidesTheRecordsFromRootToo(t *testing.T) {
 		f.fails("delete "+key, f.delete(root, key), syscall.EACCES)
 	}
 	f.fails("put", f.put(root, ".csi/seal", "x"), syscall.EACCES)
+	top := strings.TrimSuffix(f.path("records"), clustertest.ClusterPath(t, f.path("records")))
+	f.must(errors.Join(os.MkdirAll(top+"/volumes", 0o755), os.Symlink("record", top+"/volumes/adopted"), os.Mkdir(top+"/.snap/s", 0o755)))
+	defer func() { f.must(errors.Join(os.Remove(top+"/.snap/s"), os.Remove(top+"/volumes/adopted"))) }()
+	f.fails("get from a snapshot", f.getError(root, ".snap/s/"+record), syscall.EACCES)
+	f.fails("delete a volume", f.delete(root, "volumes/adopted"), syscall.EACCES)
 	for _, delimiter := range []string{"", "/"} {
 		page, err := f.page(root, Query{Prefix: ".", Delimiter: delimiter, Max: 10})
 		if err != nil || len(page.Objects)+len(page.Prefixes) > 0 {

@@ -1,0 +1,32 @@
+package why
+
+import (
+	"fmt"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+)
+
+// A futex in a mapped file is woken only by a thread of the same kernel. No mount sees such a wait, but /proc has its address.
+
+// futexWait explains a thread that waits for a futex in a file of a mount, or returns nil.
+func (s *snapshot) futexWait(pid int, thread uint32) *Link {
+	call, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/syscall", pid, thread))
+	var number, address uint64
+	if _, scanErr := fmt.Sscan(string(call), &number, &address); err != nil || scanErr != nil || number != unix.SYS_FUTEX {
+		return nil
+	}
+	mappings := proc.SharedMappings(pid)
+	at := slices.IndexFunc(mappings, func(x proc.Mapping) bool { return x.From <= address && address < x.To })
+	for _, m := range s.mounts {
+		if at >= 0 && m.Dev == mappings[at].Dev {
+			return &Link{At: "mapped file " + mappings[at].Path,
+				What: "has the lock that it waits for; only a process of this host can end that wait, even if another host held the lock",
+				Do:   "if other hosts use the file, end the process, and run it without that lock (LMDB: lock=False) or on one host"}
+		}
+	}
+	return nil
+}
