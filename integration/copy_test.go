@@ -109,3 +109,24 @@ func xattrText(t *testing.T, path, name string) string {
 	must(t, err)
 	return string(value[:size])
 }
+
+func TestCopySeesThroughMountsAndSaysWhatItOverrides(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	whole := c.Mount()
+	sh(t, whole, `mkdir -p home scratch/ann new/limited other; touch home/thesis new/kept scratch/ann/f; mkdir scratch/limited`)
+	part := func(dir string) string { return c.Mount("--conf", createKey(c, dir, "--path", "/"+dir)) }
+	scratch, other := part("scratch"), part("other")
+	refuses(t, c, []string{"lies inside the destination"}, "copy", "--delete", scratch, whole+"/")
+	refuses(t, c, []string{"lies inside it"}, "copy", "--delete", whole, scratch+"/ann")
+	sh(t, whole, "mkdir .snap/monday")
+	refuses(t, c, []string{"snapshot of a directory inside"}, "copy", "--delete", whole+"/.snap/monday/scratch/ann", scratch)
+	c.Must("copy", "--delete", whole+"/.snap/monday/scratch/ann", scratch+"/ann")
+	c.Must("copy", "--delete", scratch, other)
+
+	c.Must("quota", "set", whole+"/new/limited", "--bytes", "1G")
+	sh(t, whole, "test -e home/thesis; chattr +i new/kept")
+	out, err := c.Run("copy", "--delete", whole+"/scratch", whole+"/new")
+	if err != nil || !strings.Contains(out, "1 entries were immutable") || !strings.Contains(out, "1 directories had limits") {
+		t.Errorf("%v: %s", err, out)
+	}
+}

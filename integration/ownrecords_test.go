@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 func refusesFor(t *testing.T, c *harness.Cluster, reason string, args ...string) {
@@ -129,17 +130,50 @@ func TestOnlyVolumeRmRemovesAVolume(t *testing.T) {
 		if cmp -s $T/web.conf $T/new.conf; then exit 1; fi`)
 }
 
+func TestARestoreKnowsAVolumeThatItHasMadeAnew(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t))
+	s.must(`cd $M; capstan volume create db --size 1G; echo row >volumes/db/f; mkdir .snap/first; capstan volume rm db
+		capstan snap restore .snap/first; mkdir .snap/second`)
+	for _, snapshot := range []string{"first", "second", "first"} {
+		s.shows("cd $M; rm volumes/db/f; capstan snap restore .snap/"+snapshot+"; cat volumes/db/f", "row", "!stays")
+	}
+}
+
+func TestAVolumeThatIsBroughtBackStaysWhole(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t))
+	s.must(`cd $M; for v in db named undeleted taken; do capstan volume create $v --size 1G; echo row >volumes/$v/f; done
+		for d in $(seq 10); do mkdir volumes/db/$d; (cd volumes/db/$d; touch $(seq 30)); done
+		mkdir .snap/s; for v in named undeleted taken; do capstan volume rm $v; done
+		capstan volume create taken --size 1G; capstan undelete volumes/undeleted`)
+	s.shows("cd $M; ! capstan undelete volumes/taken; test ! -e volumes/taken/f", "a later volume")
+
+	s.must(`cd $M; capstan snap restore .snap/s/volumes/named; echo damaged | tee volumes/named/f volumes/undeleted/f
+		capstan volume rm db; capstan snap restore .snap/s`)
+	testkit.Await(t, "the removed volumes are gone", func() error {
+		_, err := s.run("! ls -A $M/volumes | grep removed")
+		return err
+	})
+	s.must(`cd $M; for v in db named undeleted; do diff -r .snap/s/volumes/$v volumes/$v; done`)
+}
+
 func TestRemovalsKnowAVolumeByItsDirectory(t *testing.T) {
 	s := newSlipShell(t, harness.Up(t))
 	s.must(`cd $M; mkdir -p ann/set bob/proj/set volumes/plain $T/empty $T/bind; touch ann/set/f bob/proj/set/f
 		mkdir ann/set/.snap/v1; capstan sync .
 		capstan volume adopt release /ann/set/.snap/v1 --ro; capstan volume adopt train /bob/proj/set`)
+	s.shows("capstan copy --delete $T/empty $M/volumes; test ! -e $M/volumes/plain", "!volume rm") // it has no quota
 	for name, c := range map[string][]string{
 		"snapshot": {"! capstan snap rmtree $M/ann --yes; ls $M/ann/set/f; mv $M/ann $M/anna; " +
 			"! capstan snap rmtree $M/anna --yes; ls $M/anna/set/.snap/v1/f", "capstan volume rm release"},
 		"bind mount": {"mount --bind $M/bob $T/bind; trap 'umount $T/bind' EXIT; " +
 			"! capstan snap rmtree $T/bind/proj --yes; ls $M/bob/proj/set/f", "capstan volume rm train"},
-		"no quota": {"capstan copy --delete $T/empty $M/volumes; test ! -e $M/volumes/plain", "!volume rm"},
+		"renamed": {"mkdir -p $M/eve/set; capstan volume adopt moved /eve/set; mv $M/eve $M/eva; " +
+			"! capstan snap rmtree $M/eva --yes; ! capstan copy --delete $T/empty $M/eva; ls -d $M/eva/set", "capstan volume rm moved"},
+		"record": {"mkdir $T/links; ln -s /srv $T/links/train; touch $T/train; ! capstan copy $T/links $M/volumes; " +
+			"! capstan copy $T/train $M/volumes; capstan volume ls", "/bob/proj/set"},
+		"snapshot of a volume": {"capstan volume create web --size 1G; mkdir $M/volumes/web/.snap/v1; " +
+			"capstan volume adopt v1 /volumes/web/.snap/v1; ! capstan volume rm web; capstan volume rm v1; capstan volume rm web",
+			"capstan volume rm v1"},
 	} {
 		t.Run(name, func(t *testing.T) { slipShell{t, s.env}.shows(c[0], c[1]) })
 	}

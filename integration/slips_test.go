@@ -41,7 +41,7 @@ var slips = map[string][]slip{
 		refused("--direct /scratch/.. --unused 1ms --apply", `if you mean "/"`),
 		refused("--direct /scratch/../. --unused 1ms --apply", `if you mean "/"`),
 		warned(". --unused 1ms --record nightly", "a preview is not recorded"),
-		refused(". --unused 1ms --apply --exclude-from <(echo '# paths')", "exempts nothing"),
+		refused(". --unused 1ms --apply --exclude-from <(echo)", "exempts nothing"),
 		refused(". --unused 1m15d --apply", "m never means months"),
 		refused(". --unused 1ms --apply --exclude /etc/passwd", "write --exclude-from"),
 		warned(". --unused 1.5m --apply", "means minutes"),
@@ -70,6 +70,11 @@ var slips = map[string][]slip{
 		refused(". --unused 1ms --apply --on 7d", "--on only lists: leave out --apply"),
 		refused(". --unused 1ms --apply --record-every 7d", "needs --record"),
 		refused("--job $T/missing", "there is no"),
+		refused("--job <(printf 'DIR=/scratch\\nUNUSED=1m')", "write 30d for months"),
+		warned("--job <(printf 'DIR=bob\\nUNUSED=1ms\\nCAPSTAN_OPTS=--exclude=f')", "excluded 1"),
+		refused(". --unused 1ms --apply --exclude '$SCRATCH/job'", "nothing has expanded"),
+		refused(". --unused 1ms --apply --exclude 'job,*.keep'", "of its own"),
+		refused("--direct /scratch --unused 1ms --apply --exclude '/scratch/an{m..n}'", "no shell expands it"),
 		refused("--forget typo", "no record"),
 	},
 	"migrate": {
@@ -87,6 +92,16 @@ var slips = map[string][]slip{
 		refused("$T/empty . --delete --exclude -nq", "--exclude lacks its value"),
 		refused("$T/empty . --delete --exclude $PWD/job", `write "/job"`),
 		refused("$T/empty . --delete --exclude /lustre/scratch/ann/job", "matches nothing"),
+		refused("$T/empty . --delete --exclude 'job,*.keep'", "of its own"),
+		refused("$T/empty . --delete --exclude $'/*/f\\n/job'", "of its own"),
+		refused("$T/empty . --delete --exclude '~ann/job'", "nothing has expanded"),
+		refused("$T/empty . --delete --exclude-from <(echo ' ')", "excludes nothing"),
+		refused("$T/empty . --delete --exclude 'job  # ticket 12'", "leave out its comment"),
+		refused("$T/empty . --delete --exclude-from <(echo /lustre/job)", "matches nothing"),
+		refused("$T/empty . --delete --exclude-from <(echo '/job #3')", "a line of its own"),
+		refused("$T/empty . --delete --exclude=~/scratch/ann/job", "nothing has expanded"),
+		refused("$T/empty . --delete --exclude ann/job", `but "/job" would`),
+		refused(". $T/empty --exclude='$HOME/ann/job'", "nothing has expanded"),
 		refused("$T/empty $M/.s3 --delete", "records"),
 		refused("$T/tree/volumes $M/volumes", "records"),
 		refused("$T/typo . --delete", "no such file"),
@@ -99,7 +114,11 @@ var slips = map[string][]slip{
 		warned("$(mktemp -dp $M/new) $(mkdir $M/copy; echo $M/copy) --keep 9 && capstan mirror $M/new/tmp* $M/copy --keep 1", "has kept 9 rounds"),
 	},
 	"mirror promote": {refused(".", "mirror")},
-	"undelete":       {refused("--direct f --to .", fromTheRoot), refused("f --at 1d --at 2d", twice)},
+	"undelete": {
+		refused("--direct f --to .", fromTheRoot),
+		refused("f --at 1d --at 2d", twice),
+		refused("/scratch/ann/f", "add --direct"),
+	},
 	"snap restore": {
 		refused("--direct .snap/s", fromTheRoot),
 		refused("$M/home", "snapshot"),
@@ -113,6 +132,7 @@ var slips = map[string][]slip{
 		refused("$M/new/.s3/keys --yes", "own records"),
 	},
 	"snap schedule": {
+		refused("$M/new --protected=false", "--every"),
 		warned("$M/new --every 1h --keep-daily 9 --protected && capstan snap schedule $M/new --every 1h --keep-last 2",
 			"no longer has --keep-daily 9 --protected"),
 		warned("$M/bob --every 7d --keep-daily 8 && capstan snap schedule $M/bob --every 1d --keep-daily 8 && "+
@@ -125,11 +145,13 @@ var slips = map[string][]slip{
 		refused(". --every 1h --keep-last 9 --keep-last 1", twice),
 		refused("--direct . --remove", fromTheRoot),
 		refused("/var --remove", "add --direct"),
+		refused("/scratch/ann --remove", "add --direct"),
 	},
 	"snap protect": {refused("--direct .snap/s --off", fromTheRoot), refused("$M/home/.snap/typo --off", "no such file")},
 	"quota on":     {refused("--direct .", fromTheRoot), refused(". --grace 7", "no duration")},
 	"quota off":    {refused("$M/home", "add --force"), refused("--direct . --force", fromTheRoot)},
 	"quota set": {
+		warned("$M/home --user 2001 --soft-bytes 80 && capstan quota set $M/home --user 2001 --soft-bytes 0", "once the grace period has ended"),
 		warned("$M/home --bytes 2MiB && capstan quota rm $M/home", "holds 5 MiB, so nobody can write"),
 		warned("$M/home --user 2001 --bytes 100 && capstan quota set $M/home --user 2001 --bytes 1G", "cannot write there"),
 		warned("$M/home --user 2001 --soft-bytes 99M && capstan quota set $M/home --user 2001 --soft-bytes 0", "had the limits"),
@@ -151,8 +173,9 @@ var slips = map[string][]slip{
 		refused("key typo --ops 5", "there is no key"),
 		refused("user 2001 --ops 5 --ops 6", twice),
 	},
-	"rate rm":      {refused("user 2002", "has no rate limit")},
-	"volume adopt": {refused("v job", "from the root"), refused("v /typo", "typo")},
+	"rate rm":       {refused("user 2002", "has no rate limit")},
+	"volume adopt":  {refused("v job", "from the root"), refused("v /typo", "typo")},
+	"volume create": {warned("vol --size 1G --mode 700", "keeps the owner 0:0 and the mode 755")},
 	"volume resize": {
 		refused("vol --size 10", "below its contents"),
 		refused("vol", "--size is missing"),
@@ -175,10 +198,11 @@ var slips = map[string][]slip{
 		warned("k --path $M/home --out $T/k && capstan auth revoke k", "not from a mountpoint"),
 	},
 	"auth revoke":   {refused("typo", "there is no key")},
-	"blocklist add": {refused("client.9", "is no instance")},
+	"blocklist add": {refused("client.9", "is no instance"), warned("client.9/abc", "no session belongs")},
 	"config set": {
 		refused("osd_out_afte 10m", "did you mean"),
 		refused("osd_out_after 3M", "should be a time"),
+		warned("scrub_every 1m && capstan config unset scrub_every", "means minutes"),
 		refused("object_size 4000000", "such as 4MiB"),
 	},
 	"config unset":       {refused("osd_out_afte", "did you mean")},
@@ -192,13 +216,14 @@ var slips = map[string][]slip{
 	"osd crush move":     {refused("0 rak=a", "says no place"), refused("0 host=a host=b", "contradict each other")},
 	"osd crush weight": {
 		refused("0 4T", "a weight is a number"),
+		warned("0 0 && capstan osd crush weight 0 0.02", "too few OSDs for their replicas"),
 		warned("0 4000 && capstan osd crush weight 0 0.02", "a weight counts TiB"),
 	},
 	"osd down":     {refused("9", "no OSD")},
 	"osd drain":    {refused("9", "9")},
 	"osd out":      {refused("9", "no OSD"), refused("0 1", `"1" is unexpected`)},
 	"osd readmit":  {refused("0", "add --yes"), refused("0 --yes", "has not refused the map")},
-	"osd reweight": {refused("0 50", "from 0 to 1")},
+	"osd reweight": {refused("0 50", "from 0 to 1"), warned("1 0 && capstan osd reweight 1 1", "too few OSDs")},
 	"osd rm":       {refused("0", "osd drain 0")},
 	"osd wipe":     {refused("f --yes", "not a block device")},
 	"pg give-up":   {refused("all --yes", "no PG is lost")},
@@ -208,6 +233,7 @@ var slips = map[string][]slip{
 	"pool set": {
 		warned("other size 2 && capstan pool set other size 3", "delete all but 2"),
 		warned("other min_size 1 && capstan pool set other min_size 2", "where it needed 2"),
+		warned("other min_size 3 && capstan pool set other min_size 2", "fewer than 3 of its 3 OSDs"),
 		refused("data class sdd", `class "sdd"`),
 		warned("$(capstan pool create coded pg_num=1 >&2; echo coded) ec 2+1 && capstan pool rm coded --yes", "the loss of 1 of its disks"),
 		refused("data ec_class sdd", `class "sdd"`),
@@ -231,7 +257,7 @@ var withoutSlips = strings.Split("audit ls,audit on,audit show,auth ca,auth enab
 	"osd dump,osd fsck,osd in,osd perf,osd tree,pg copies,pg deep-scrub,pg ls,pg query,pg scrub,pool create,pool estimate,pool ls,"+
 	"quota export,quota report,rate ls,report-exit,s3 bucket ls,s3 key create,s3 key ls,s3 serve,server,server ls,server ok-to-stop,"+
 	"server release,server set-address,server start-mds,sessions,snap clone,snap create,snap diff,snap du,snap ls,snap schedules,"+
-	"snap versions,status,sync,top,trace,version,versions,volume create,volume info,volume key,volume ls,volume pvs,warmup,watch,why", ",")
+	"snap versions,status,sync,top,trace,version,versions,volume info,volume key,volume ls,volume pvs,warmup,watch,why", ",")
 
 func TestEveryVerbHasItsSlips(t *testing.T) {
 	page, err := os.ReadFile("../docs/reference/cli.md") // a test of cmd/capstan keeps it complete

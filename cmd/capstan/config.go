@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,6 +53,9 @@ func configEditCmd(use, short string, words int) *cobra.Command {
 			if err != nil { // a newer release had set it
 				_, err = printable.Fprintf(cmd.OutOrStdout(), "%s is no longer set for the cluster.\n", name)
 				return err
+			}
+			if usual, notTime := time.ParseDuration(k.Def); notTime == nil && usual >= 24*time.Hour && units.MayBeMonths(args[words-1]) {
+				warnf(cmd, "%s %s means minutes, and not months; the default is %s", name, args[1], units.Interval(usual))
 			}
 			what := fmt.Sprintf("%s is %s for the cluster", name, value)
 			if value == "" {

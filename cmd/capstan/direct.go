@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/snapsync"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
@@ -80,7 +81,7 @@ func withOwnMount(cmd *cobra.Command, paths pathArgs) {
 			args = []string{paths.otherwise}
 		}
 		if !*isDirect || len(args) == 0 {
-			return adviseDirect(run(cmd, args))
+			return adviseDirect(run(cmd, args), args)
 		}
 		m, err := startOwnMount(cmd)
 		if err != nil {
@@ -99,16 +100,28 @@ func withOwnMount(cmd *cobra.Command, paths pathArgs) {
 	}
 }
 
-// adviseDirect is for a command on a server, which usually has no mount.
-func adviseDirect(err error) error {
+// adviseDirect is for a command whose paths lie on no mount, as is usual on a server.
+func adviseDirect(err error, args []string) error {
 	if err == nil || strings.Contains(err.Error(), "--direct") {
 		return err
 	}
-	points, listErr := localmount.Mountpoints()
-	if errors.Is(err, snapsync.ErrNotOnMount) || errors.Is(err, fs.ErrNotExist) && listErr == nil && len(points) == 0 {
+	if errors.Is(err, localmount.ErrNotOnMount) || errors.Is(err, fs.ErrNotExist) && !slices.ContainsFunc(args, beginsOnMount) {
 		return fmt.Errorf("%w; add --direct to count from the root of the file system", err)
 	}
 	return err
+}
+
+// beginsOnMount reports whether the part of a path that exists lies on a Capstan mount.
+func beginsOnMount(path string) bool {
+	for {
+		_, err := os.Stat(path)
+		if !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+			break
+		}
+		path = filepath.Dir(path)
+	}
+	_, err := localmount.Holding(path)
+	return err == nil
 }
 
 func startOwnMount(cmd *cobra.Command) (*direct.Mount, error) {

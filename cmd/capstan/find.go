@@ -86,8 +86,11 @@ func (f *findFlags) parse(cmd *cobra.Command) (err error) {
 	}
 	if f.within != "" {
 		age, err := units.DurationWithUnit(f.within)
-		if err != nil || age < 0 {
-			return fmt.Errorf("--changed-within: %q is no age: write 30m, 12h or 7d", f.within)
+		if err != nil {
+			return fmt.Errorf("--changed-within: %w", err)
+		}
+		if age < 0 {
+			return fmt.Errorf("--changed-within: %q is negative: write 12h or 7d", f.within)
 		}
 		f.ChangedSince = time.Now().Add(-age)
 	}

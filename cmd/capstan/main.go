@@ -65,7 +65,7 @@ func root() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 
-		PersistentPreRunE: checkSlips,
+		PersistentPreRunE: prepareCommand,
 		RunE:              func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	cmd.SetHelpCommand(&cobra.Command{Hidden: true})

@@ -27,6 +27,7 @@ type word struct {
 	print      func(io.Writer, json.RawMessage) error // nil: a table
 	done       string                                 // what it means for OSD %[1]s that it was done
 	caution    caution                                // may be nil
+	places     bool                                   // it may leave PGs without enough OSDs
 }
 
 // monWords makes a verb of commands that the monitors answer.
@@ -49,12 +50,23 @@ func monWords(use, short string, words []word) *cobra.Command {
 						return err
 					}
 				}
+				short := 0
+				if w.places {
+					if short, err = countShortPGs(cmd.Context(), env); err != nil {
+						return err
+					}
+				}
 				v, err := env.MonCommand(cmd.Context(), append(append([]string{}, w.ask...), args...)...)
 				if err != nil {
 					return err
 				}
 				if warning != "" {
 					warnf(cmd, "%s", warning)
+				}
+				if w.places {
+					if err := warnOfShortPGs(cmd, env, short); err != nil {
+						return err
+					}
 				}
 				if w.done != "" && !asJSON {
 					_, err := fmt.Fprintf(cmd.OutOrStdout(), w.done+"\n", strings.TrimPrefix(args[0], "osd."))
@@ -77,15 +89,15 @@ var osdWords = []word{
 	{use: "df", short: "Show how full each OSD is", ask: []string{"osd", "df"}, print: printDF},
 	{use: "dump", short: "Print the OSD map", ask: []string{"osd", "dump"}},
 	{use: "down ID", short: "Mark an OSD down; a live one rejoins", ask: []string{"osd", "down"}, args: 1, done: "osd.%s is marked down; if it lives it comes back by itself"},
-	{use: "out ID", short: "Move an OSD's data elsewhere until it restarts", ask: []string{"osd", "out"}, args: 1, done: "osd.%s is out: its data moves to the others, `capstan status` shows how far"},
+	{use: "out ID", short: "Move an OSD's data elsewhere until it restarts", ask: []string{"osd", "out"}, args: 1, places: true, done: "osd.%s is out: its data moves to the others, `capstan status` shows how far"},
 	{use: "in ID", short: "Undo out or drain", ask: []string{"osd", "in"}, args: 1, done: "osd.%s is in: its share of the data moves there, `capstan status` shows how far"},
-	{use: "reweight ID SHARE", short: "Scale an OSD's share of data (0 to 1)", ask: []string{"osd", "reweight"}, args: 2, done: "osd.%s has its new share: data moves accordingly, `capstan status` shows how far"},
+	{use: "reweight ID SHARE", short: "Scale an OSD's share of data (0 to 1)", ask: []string{"osd", "reweight"}, args: 2, places: true, done: "osd.%s has its new share: data moves accordingly, `capstan status` shows how far"},
 }
 
 var crushWords = []word{
-	{use: "move ID zone=Z|rack=R|host=H …", short: "Change an OSD's CRUSH location", ask: []string{"osd", "crush", "move"}, args: 2, more: 2},
-	{use: "weight ID WEIGHT", short: "Set an OSD's CRUSH weight (1 per TiB)", ask: []string{"osd", "crush", "weight"}, args: 2, caution: oddWeight},
-	{use: "class ID CLASS|none", short: "Set an OSD's device class", ask: []string{"osd", "crush", "class"}, args: 2},
+	{use: "move ID zone=Z|rack=R|host=H …", short: "Change an OSD's CRUSH location", ask: []string{"osd", "crush", "move"}, args: 2, more: 2, places: true},
+	{use: "weight ID WEIGHT", short: "Set an OSD's CRUSH weight (1 per TiB)", ask: []string{"osd", "crush", "weight"}, args: 2, caution: oddWeight, places: true},
+	{use: "class ID CLASS|none", short: "Set an OSD's device class", ask: []string{"osd", "crush", "class"}, args: 2, places: true},
 }
 
 var poolWords = []word{
@@ -108,7 +120,7 @@ var fsWords = []word{
 
 var blocklistWords = []word{
 	{use: "ls", short: "List fenced instances", ask: []string{"blocklist", "ls"}},
-	{use: "add INSTANCE", short: "Fence an instance listed by sessions", ask: []string{"blocklist", "add"}, args: 1},
+	{use: "add INSTANCE", short: "Fence an instance listed by sessions", ask: []string{"blocklist", "add"}, args: 1, caution: unknownClient},
 }
 
 // osdState is how people read whether an OSD runs and whether it has a share of the data.

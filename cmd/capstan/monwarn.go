@@ -7,8 +7,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/shell/adminc"
+	"github.com/capstan-fs/capstan/mds"
 )
 
 // A caution says, before a command of the monitors runs, what it would take away. It returns "" for
@@ -31,7 +36,8 @@ func lastingChange(ctx context.Context, env *connect.Env, args []string) (string
 		_, value, _ = strings.Cut(value, "+") // the parity shards
 	}
 	n, notNumber := strconv.Atoi(value)
-	if notNumber != nil || !slices.Contains([]string{"size", "min_size", "pg_num", "ec"}, setting) {
+	hasNumber := notNumber == nil && slices.Contains([]string{"size", "min_size", "pg_num", "ec"}, setting)
+	if !hasNumber && setting != "failure_domain" {
 		return "", nil
 	}
 	pools, err := askMonitors[[]struct {
@@ -39,14 +45,20 @@ func lastingChange(ctx context.Context, env *connect.Env, args []string) (string
 		Size    int    `json:"size"`
 		MinSize int    `json:"min_size"`
 		PGNum   int    `json:"pg_num"`
+		Domain  string `json:"failure_domain"`
 	}](ctx, env, "pool", "ls")
 	for _, p := range pools {
 		switch {
 		case p.Name != name:
+		case setting == "failure_domain" && isNarrower(value, p.Domain):
+			return fmt.Sprintf("pool %q may now keep several copies in one %s, and no longer survives its loss", name, p.Domain), nil
 		case setting == "size" && n < p.Size:
 			return fmt.Sprintf("pool %q had %d replicas, and the OSDs now delete all but %d", name, p.Size, n), nil
 		case setting == "min_size" && n < p.MinSize:
 			return fmt.Sprintf("pool %q now acknowledges writes that are on %d disks, where it needed %d", name, n, p.MinSize), nil
+		case setting == "min_size" && n > p.MinSize && n <= p.Size:
+			return fmt.Sprintf("each PG of pool %q now stops serving while fewer than %d of its %d OSDs run, also if one is down already; "+
+				"`capstan pool set %s min_size %d` undoes that", name, n, p.Size, printable.Word(name), p.MinSize), nil
 		case setting == "ec" && n < p.Size-1:
 			return fmt.Sprintf("the encoded data of pool %q survives the loss of %d of its disks, and its replicas that of %d",
 				name, n, p.Size-1), nil
@@ -56,6 +68,18 @@ func lastingChange(ctx context.Context, env *connect.Env, args []string) (string
 		}
 	}
 	return "", err
+}
+
+// isNarrower compares two failure domains. It is false if one is unknown.
+func isNarrower(domain, than string) bool {
+	for narrow := crush.OSD; narrow < crush.Root; narrow++ {
+		for wide := narrow + 1; wide < crush.Root; wide++ {
+			if narrow.String() == domain && wide.String() == than {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // oddWeight takes the arguments of `osd crush weight`, whose unit is easily taken for GiB.
@@ -85,4 +109,20 @@ func oddWeight(ctx context.Context, env *connect.Env, args []string) (string, er
 	}
 	return fmt.Sprintf("%s now has %.0f times the largest weight so far, and may fill up; a weight counts TiB, and its own was %.4g",
 		name, weight/largest, former), nil
+}
+
+// unknownClient takes the argument of `blocklist add`. The fence must also work without a rank, so it says nothing then.
+func unknownClient(ctx context.Context, env *connect.Env, args []string) (warning string, _ error) {
+	const patience = 2 * time.Second
+	if !strings.HasPrefix(args[0], "client.") {
+		return "", nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	ranks, _, silent := adminc.SurveyRanks[[]mds.SessionInfo](ctx, env.Admin(ctx, ""), 0, "sessions", "all") // each client has one there
+	isNamed := func(s mds.SessionInfo) bool { return s.Client == args[0] }
+	if silent == nil && len(ranks) > 0 && !slices.ContainsFunc(ranks[0].Value, isNamed) {
+		warning = fmt.Sprintf("no session belongs to %q, so this has stopped no mount: `capstan sessions` has the names", args[0])
+	}
+	return warning, nil
 }

@@ -44,6 +44,9 @@ With --job it takes no PATH, and without --apply shows what the timer of that na
 				return fmt.Errorf("--unused: %w", err)
 			case age <= 0:
 				return fmt.Errorf("--unused is %s, and must be positive", unused)
+			case units.MayBeMonths(unused) && timer.runsRarely(cmd):
+				return fmt.Errorf("--unused %s means minutes, and the purge runs only every %s: write %.0fd for months, or %.0fs",
+					unused, units.Interval(timer.every), 30*age.Minutes(), age.Seconds())
 			case purge.Jobs < 1 || purge.Jobs > maxPurgeJobs:
 				return fmt.Errorf("--jobs is %d, and must be from 1 to %d", purge.Jobs, maxPurgeJobs)
 			}

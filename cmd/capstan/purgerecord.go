@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -84,6 +85,9 @@ func (n *nightly) prepare(cmd *cobra.Command, args []string) (_ []string, err er
 		err = errors.Join(err, flags.Set("direct", "true"))
 		loaded, loadErr := n.job.load()
 		args = loaded
+		if len(args) == 1 && filepath.IsLocal(args[0]) && !strings.HasPrefix(args[0], ".") {
+			args[0] = "/" + args[0] // as for the timer, wherever a preview is typed
+		}
 		err = cmp.Or(err, loadErr)
 		if err == nil && isRun && !n.changes() {
 			err = fmt.Errorf("%s makes every run a preview: disable the timer instead", jobfile.Options)
@@ -100,6 +104,11 @@ func (n *nightly) prepare(cmd *cobra.Command, args []string) (_ []string, err er
 		n.every = 24 * time.Hour
 	}
 	return args, err
+}
+
+// runsRarely reports whether the command is that of a timer which runs at most once an hour.
+func (n *nightly) runsRarely(cmd *cobra.Command) bool {
+	return (n.job.given() || cmd.Flags().Changed("record")) && n.every >= time.Hour
 }
 
 func (n *nightly) forgetRecord(cmd *cobra.Command) error {

@@ -54,6 +54,11 @@ func quotaOffCmd() *cobra.Command {
 	force := cmd.Flags().Bool("force", false, "also delete the limits of users and groups")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		rows, err := quotas.Stored(args[0])
+		if errors.Is(err, quotas.ErrNoAccounting) {
+			if outer, unknown := quotas.OuterTree(args[0]); unknown == nil && outer != "" {
+				return fmt.Errorf("%s is counted as a part of %s: turn that off, or change its limits", args[0], outer)
+			}
+		}
 		switch {
 		case *force: // also if the limits cannot be read
 		case err != nil:
@@ -135,15 +140,13 @@ func quotaRemoveCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		name := quotas.NewOwners().Describe(owner)
+		change.removes = true
 		old := change.tree.Present.Applying(owner)
 		if err := change.store(wire.OwnerQuota{Owner: owner}); err != nil {
 			return err
 		}
-		if old.Own {
-			warnf(cmd, "%s had the limits %s", name, limitsText(old.Hard, old.Soft))
-		} else {
-			warnf(cmd, "%s had no limits of its own there", name)
+		if !old.Own {
+			warnf(cmd, "%s had no limits of its own there", quotas.NewOwners().Describe(owner))
 		}
 		return nil
 	})

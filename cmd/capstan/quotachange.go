@@ -21,6 +21,8 @@ type quotaChange struct {
 	cmd   *cobra.Command
 	tree  *quotas.Tree
 	outer string // the counted tree around a directory that is not counted yet
+
+	removes bool // so every former limit is worth telling
 }
 
 func beginQuotaChange(cmd *cobra.Command, dir string) (c *quotaChange, err error) {
@@ -66,7 +68,8 @@ func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
 	}
 	owners := quotas.NewOwners()
 	for i, row := range rows {
-		if next := c.tree.Present.Applying(row.Owner); lifts(old[i].Hard, next.Hard) || lifts(old[i].Soft, next.Soft) {
+		next := c.tree.Present.Applying(row.Owner)
+		if c.removes && old[i].Own || lifts(old[i].Hard, next.Hard) || lifts(old[i].Soft, next.Soft) {
 			warnf(c.cmd, "%s had the limits %s", owners.Describe(row.Owner), limitsText(old[i].Hard, old[i].Soft))
 		}
 	}
@@ -139,6 +142,8 @@ func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) err
 	used, err := quotas.UsedBelow(dir)
 	if over := excess(used, q.Hard); over != "" {
 		warnf(cmd, "%s holds %s, so nobody can write there; to limit one user, remove this limit and add --user", dir, over)
+	} else if over := excess(used, q.Soft); over != "" {
+		warnf(cmd, "%s holds %s, so nobody can write there once the grace period has ended", dir, over)
 	}
 	return err
 }
@@ -161,7 +166,11 @@ func excess(used, limit wire.QuotaAmount) string {
 // warnOfStopped names the owners whom changed limits keep from writing.
 func (c *quotaChange) warnOfStopped(changed []wire.OwnerQuota) error {
 	const shown = 10
-	rows, err := quotas.Usage(c.tree.Dir)
+	rows, allCounted, err := quotas.Usage(c.tree.Dir)
+	if err == nil && !allCounted {
+		warnf(c.cmd, "%s is still being counted, so owners may be over their limits already: see `capstan quota report --all` afterwards",
+			c.tree.Dir)
+	}
 	isChanged := map[wire.Owner]bool{}
 	for _, row := range changed {
 		isChanged[row.Owner] = true
@@ -169,16 +178,19 @@ func (c *quotaChange) warnOfStopped(changed []wire.OwnerQuota) error {
 	owners, stopped := quotas.NewOwners(), 0
 	for _, row := range rows {
 		followsDefault := !row.Own && row.Owner.Kind() == wire.OwnerUser && isChanged[wire.DefaultUser]
-		over := excess(row.Used, row.Hard)
+		over, when := excess(row.Used, row.Hard), ""
+		if over == "" {
+			over, when = excess(row.Used, row.Soft), " once the grace period has ended"
+		}
 		if over == "" || !isChanged[row.Owner] && !followsDefault {
 			continue
 		}
 		if stopped++; stopped <= shown {
-			warnf(c.cmd, "%s has %s in %s, and so cannot write there", owners.Describe(row.Owner), over, c.tree.Dir)
+			warnf(c.cmd, "%s has %s in %s, and so cannot write there%s", owners.Describe(row.Owner), over, c.tree.Dir, when)
 		}
 	}
 	if stopped > shown {
-		warnf(c.cmd, "%d more cannot write: see `capstan quota report --all`", stopped-shown)
+		warnf(c.cmd, "%d more have reached a limit: see `capstan quota report --all`", stopped-shown)
 	}
 	return err
 }

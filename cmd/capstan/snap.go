@@ -162,11 +162,14 @@ func describeRestore(b *strings.Builder, r snapsync.Restored) {
 	} else {
 		b.WriteString("its former state was not kept\n")
 	}
+	if r.ChangedQuotas > 0 {
+		printable.Writef(b, "%d directories had other limits, and have their quotas of the snapshot again\n", r.ChangedQuotas)
+	}
 	if r.KeptQuota {
 		b.WriteString("the directory keeps its present quota, which is not the one in the snapshot\n")
 	}
 	for _, name := range r.KeptVolumes {
-		printable.Writef(b, "the volume %s stays, although the snapshot lacks it: `capstan volume rm` removes it\n", name)
+		printable.Writef(b, "the volume %s stays, although the snapshot lacks it or has an earlier one of that name: `capstan volume rm` removes it\n", name)
 	}
 	if r.Promoted {
 		b.WriteString("it is now a live tree, to which its mirror refuses to write\n")

@@ -46,7 +46,7 @@ counted in UTC. New flags replace the whole schedule. Snapshots that were taken 
 		case *off && given:
 			return want, errors.New("--remove takes neither --every nor a --keep flag, nor any other")
 		case *off:
-		case !given && !slices.ContainsFunc(retentionNames, keeps):
+		case !given && !slices.ContainsFunc(retentionNames, keeps) && !slices.ContainsFunc([]string{"protected", "expendable"}, cmd.Flags().Changed):
 			return snapsync.Schedule(args[0])
 		case *every <= 0 || *every != time.Duration(want.EverySeconds)*time.Second:
 			return want, errors.New("--every: give an interval of whole seconds, such as 1h")

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"os/signal"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/accounts"
+	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 
 	"github.com/spf13/cobra"
@@ -163,7 +165,13 @@ volume exists with the same limits. Space is not reserved.`}
 			return volume.Info{}, err
 		}
 		spec.Name, spec.Mode, spec.MaxFiles = name, uint32(bits), maxFiles()
-		return m.Create(ctx, spec)
+		v, err := m.Create(ctx, spec)
+		given, top := cmd.Flags().Changed, v.Top
+		if err == nil && (given("uid") && top.UID != spec.UID || given("gid") && top.GID != spec.GID || given("mode") && top.Mode != spec.Mode) {
+			warnf(cmd, "the volume exists already, and keeps the owner %d:%d and the mode %o: change them with chown and chmod on %s",
+				top.UID, top.GID, top.Mode, v.Path)
+		}
+		return v, err
 	})
 }
 
@@ -174,7 +182,12 @@ DIR/.snap/NAME. Nothing is moved or changed, and removing the volume leaves ever
 	readOnly := cmd.Flags().Bool("ro", false, "let its users only read")
 	line := func(v volume.Info) string { return "volume " + v.Name + " stands for " + adoptedText(v) }
 	return volumeVerb(cmd, line, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
-		return m.Adopt(ctx, name, cmd.Flags().Arg(1), *readOnly)
+		v, err := m.Adopt(ctx, name, cmd.Flags().Arg(1), *readOnly)
+		snapshot := path.Base(v.Snapshot)
+		if err == nil && (strings.HasPrefix(snapshot, "scheduled-") || strings.HasPrefix(snapshot, string(mirrorname.Received))) {
+			cmd.PrintErrln("warning: its schedule or mirror deletes that snapshot in time, and the volume's data with it: adopt a snapshot of your own")
+		}
+		return v, err
 	})
 }
 

@@ -13,7 +13,8 @@ func TestChanges(t *testing.T) {
 		{"two changes at once", harmless(removeAndRestart)},
 		{"upgrade from version 0.6.0", watched(upgradeReleased)},
 		{"autoscalers leave the nodes alone", checkAutoscalers},
-		{"rollback to version 0.6.0", harmless(rollBackToReleased)},
+		// The server of that revision restarts with its image.
+		{"rollback to version 0.6.0", sparing(serverPods+" --field-selector spec.nodeName!=node1", rollBackToReleased)},
 		{"rollback to fewer servers", harmless(rollBackToFewer)},
 		{"a failed upgrade", harmless(failUpgrade)},
 		{"rollback of a spare server", watched(rollBackSpare)},
@@ -30,8 +31,11 @@ const (
 var threeNodes = withNodes("node1", "node2", "node3")
 
 // harmless runs a step under load, and checks that it stops no server.
-func harmless(work func(cluster)) func(cluster) {
-	const running = "kubectl get" + serverPods + " -o jsonpath='{.items[*].metadata.uid}{.items[*].metadata.deletionTimestamp}'"
+func harmless(work func(cluster)) func(cluster) { return sparing(serverPods, work) }
+
+// sparing is harmless for some of the servers' pods.
+func sparing(pods string, work func(cluster)) func(cluster) {
+	running := "kubectl get" + pods + " -o jsonpath='{.items[*].metadata.uid}{.items[*].metadata.deletionTimestamp}'"
 	return func(c cluster) {
 		before := c.sh(running)
 		c.underLoad(c.Name(), func() { work(c) })

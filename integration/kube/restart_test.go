@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/testkit"
@@ -59,23 +57,22 @@ func restarts(c cluster) {
 	c.create(pod{name: "logger", node: "node1", claim: "shared", subPath: "sub", args: "hold, /data"}.manifest())
 	c.awaitPods("logger")
 	l := c.logger("logger")
-	survives := func(what string, restart func(cluster), allowed ...string) {
+	survives := func(what string, restart func(cluster)) {
 		before := l.progress()
 		restart(c)
 		r := l.progress()
-		if len(before.Errors) > 0 || len(r.Errors) > 0 && !slices.Equal(r.Errors, allowed) {
+		if len(before.Errors) > 0 || len(r.Errors) > 0 {
 			c.Fatalf("%s: the logger got %q before and %q after", what, before.Errors, r.Errors)
 		}
 		c.sh(inPod("b", fmt.Sprint("workload check /data/sub ", r.Records)))
-		c.Logf("%s: longest write and fsync %v, errors %q", what, r.Pause.Round(time.Millisecond), r.Errors)
+		c.Logf("%s: longest write and fsync %v", what, r.Pause.Round(time.Millisecond))
 	}
 	survives("no restart", func(cluster) {})
 	survives("kill -9 of the driver", killDriver)
 	survives("deletion of the driver's pod", deleteDriverPod)
 	survives("kill -9 of kubelet", killKubelet)
 	survives("upgrade of the driver", upgradeDriver)
-	// One record may have been written but not yet synced.
-	survives("kill -9 of the mount process", killMount, syscall.EIO.Error())
+	survives("kill -9 of the mount process", killMount)
 }
 
 const (

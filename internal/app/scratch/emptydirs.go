@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,13 +98,14 @@ func (p *Purge) finishDir(ctx context.Context, d *directory) {
 	}
 }
 
-// mayBelongToUser tells a user's top directory from a program's, such as .svn or a bare git repository.
+// mayBelongToUser tells a user's top directory from a program's, such as .svn or a git repository.
 func (p *Purge) mayBelongToUser(d *directory) bool {
 	isRepository := false
 	err := p.session.Do("purge", func(c *vfs.Call) error {
-		head, _, err := entryAt(c, d.Ino, []string{"HEAD"})
-		isRepository = head.Exists
-		return err
+		head, _, headErr := entryAt(c, d.Ino, []string{"HEAD"})
+		git, _, gitErr := entryAt(c, d.Ino, []string{".git"})
+		isRepository = head.Exists || git.Exists
+		return cmp.Or(headErr, gitErr)
 	})
 	if err != nil {
 		p.fail(p.pathOf(d, ""), err)

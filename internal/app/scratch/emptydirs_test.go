@@ -16,7 +16,7 @@ func TestOnlyOldEmptyDirectoriesWithoutSettingsGo(t *testing.T) {
 	s := newScene(t, files{"tree/ann/job/out/f": "old"})
 	at := func(name string) string { return s.dir + "/tree/" + name }
 	stay := []string{"bob", "ann/quota", "ann/labelled", "ann/sticky", "ann/touched", "ann/fifo", "ann/outer/pinned",
-		"ann/snapped", "bare.git/HEAD", "bare.git/refs", ".svn/tmp", ".svn/new"}
+		"ann/snapped", "bare.git/HEAD", "bare.git/refs", ".svn/tmp", ".svn/new", "work/.git", "work/logs"}
 	for _, name := range append([]string{"ann/job/in"}, stay...) {
 		treetest.Must(t, os.MkdirAll(at(name), 0o755))
 	}
@@ -27,7 +27,8 @@ func TestOnlyOldEmptyDirectoriesWithoutSettingsGo(t *testing.T) {
 	clustertest.Snapshot(t, at("ann/snapped"), "kept")
 	clustertest.Snapshot(t, at("ann"), "above")
 	s.cutOff()
-	treetest.Must(t, os.Chmod(at("ann/touched"), 0o750), os.Chmod(at("bare.git/HEAD"), 0o750), os.Chmod(at(".svn/new"), 0o750))
+	treetest.Must(t, os.Chmod(at("ann/touched"), 0o750), os.Chmod(at("bare.git/HEAD"), 0o750), os.Chmod(at(".svn/new"), 0o750),
+		os.Chmod(at("work/.git"), 0o750))
 	for _, outcome := range []Outcome{Unused, Deleted} {
 		s.purge = Purge{Since: s.purge.Since, Jobs: 4, EmptyDirs: true, Apply: outcome == Deleted}
 		s.mustRun()

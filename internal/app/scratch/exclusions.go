@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,8 +16,6 @@ import (
 )
 
 const maxExclusionsMiB = 1
-
-var trailingComment = regexp.MustCompile(`\s#.*`)
 
 // Exemptions are the entries that a purge keeps, with all below them. A pattern that is missed
 // deletes files, so text that can be read in several ways is read in all of them.
@@ -89,7 +86,6 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return fmt.Errorf("%s is not text in UTF-8: save it as that", file)
 	}
-	before := len(e.rules)
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
 	for i, line := range strings.Split(lines, "\n") {
 		line = strings.TrimLeft(line, "\ufeff") // joined files have several
@@ -99,13 +95,12 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 		}
 		// rsync takes an indented # for a pattern, and version 0.4.0 a semicolon. Each is a comment
 		// to the other, so it need not be valid.
-		rule := &exclude.Rule{Text: trimmed, Optional: trimmed[0] == '#' || trimmed[0] == ';'}
+		rule := &exclude.Rule{Text: trimmed, HasPlain: true, Optional: trimmed[0] == '#' || trimmed[0] == ';'}
 		if err := e.add(paths, rule, readingsOf(line)); err != nil && (!rule.Optional || errors.Is(err, exclude.ErrTooMany)) {
 			return fmt.Errorf("%s, line %d: %w", file, i+1, err)
 		}
 	}
-	isPattern := func(r *exclude.Rule) bool { return !r.Optional }
-	if !slices.ContainsFunc(e.rules[before:], isPattern) && file != os.DevNull {
+	if strings.Trim(lines, " \t\n\ufeff") == "" && file != os.DevNull {
 		e.emptyFiles = append(e.emptyFiles, file)
 	}
 	return nil
@@ -115,12 +110,7 @@ func (e *Exemptions) addFile(paths treePaths, file string) error {
 func readingsOf(line string) []string {
 	trimmed := strings.TrimSpace(line)
 	beforeComment, _, _ := strings.Cut(trimmed, " #")
-	plain := strings.TrimSpace(trailingComment.ReplaceAllString(trimmed, ""))
-	readings := []string{line, trimmed, strings.TrimSpace(beforeComment), plain}
-	if bare := strings.Trim(exclude.Bare(plain), `"' `); bare != "" && bare != exclude.Bare(plain) {
-		readings = append(readings, "- "+bare)
-	}
-	return slices.Compact(readings)
+	return slices.Compact([]string{line, trimmed, strings.TrimSpace(beforeComment), exclude.WithoutComment(line), exclude.Plain(line)})
 }
 
 func (e *Exemptions) add(paths treePaths, rule *exclude.Rule, patterns []string) error {

@@ -86,6 +86,10 @@ func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
 	tree, err := OnMount(s.dir + "/tree")
 	treetest.Must(t, err)
 	list := t.TempDir() + "/list"
+	rootsLink := ""
+	if os.Geteuid() == 0 {
+		rootsLink = "symbolic link"
+	}
 	for lines, refusal := range map[string]string{
 		"*.keep\n/.s3\nno/such":         "",
 		"/ann/envs/f # a comment":       "",
@@ -94,7 +98,7 @@ func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
 		"ROOT/tree/*/none":              "",
 		"/link\n/ann":                   "",
 		"":                              "is empty",
-		"# header\n; another":           "is empty",
+		"# header\n; another":           "",
 		"/lustre/tree/ann/envs":         `there is no "/lustre/tree/ann/envs"`,
 		"\"/lustre/*/envs\"\n/ann/evns": "1 more exclusions",
 		"MOUNT/tree/bob/envs":           "matches nothing",
@@ -119,6 +123,20 @@ func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
 		"ROOT/tree/{ann,zoe}/{envs,src}":             "",
 		"/anns":                                      `did you mean "ann"`,
 		"/anns\n/ann\n/bea2":                         "",
+
+		"ROOT/tree/{bea,link}":                           "symbolic link",
+		"ROOT/tree/{bea,full}/envs":                      "without following links",
+		"ROOT/tree/{bea,full}/envs\n/ann":                "",
+		"ROOT/tree/*/f":                                  rootsLink,
+		"ROOT/tree/*/*.keep":                             "",
+		"ROOT/tree/{ann,bea}/evns":                       `did you mean "envs"`,
+		"ROOT/tree/{ann,bea}/gone":                       "no choice",
+		"ROOT/tree/{anm/envs,bea/envs}":                  `did you mean "ann"`,
+		"ROOT/tree/*/envs":                               "",
+		"/{lustre,gpfs}ROOT/tree/ann":                    "no choice",
+		"ROOT/other/ann/envs":                            "matches nothing",
+		"ROOT/other/ann/envs\n/ann/envs\nROOT/other/bea": "",
+		"ROOT/tree/" + strings.Repeat(`\{a,b\}`, 32):     "",
 	} {
 		lines = strings.NewReplacer("MOUNT/", s.dir+"/", "ROOT/", s.clusterPath("")).Replace(lines)
 		treetest.Must(t, os.WriteFile(list, []byte(lines), 0o600))
@@ -169,6 +187,17 @@ func TestKeyWithAPathSharesAList(t *testing.T) {
 			t.Errorf("%q: %v, want %q", pattern, err, refusal)
 		}
 	}
+}
+
+func TestKeyWithAPathKeepsWhatAnotherMountpointMayName(t *testing.T) {
+	s := newScene(t, files{"tree/keep/f": "1", "tree/ann/envs/f": "2", "tree/ann/f": "3"})
+	s.cutOff()
+	clustertest.Remount(t)
+	s.env = clustertest.ClientKey(t, wire.Identity{Path: s.clusterPath("tree")})
+	var err error
+	s.purge.Exclude, err = DirectExclusions(s.clusterPath("tree"), []string{"/lustre/fs1/keep", "/lustre/*/envs", "/homes/*"}, nil)
+	treetest.Must(t, err, s.run(t.Context()))
+	s.expectOutcomes(outcomes{"tree/ann/f": Deleted})
 }
 
 func TestListThatIsGivenAsAPatternStopsThePurge(t *testing.T) {

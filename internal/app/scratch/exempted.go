@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -44,7 +45,7 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 		}
 	}
 	if len(e.emptyFiles) > 0 {
-		refusal = fmt.Errorf("the list %s is empty, and exempts nothing: fill it, or leave out --exclude-from", e.emptyFiles[0])
+		refusal = fmt.Errorf("the list %s is empty, and exempts nothing: fill it, or put a comment in it if it is empty on purpose", e.emptyFiles[0])
 	}
 	if refusal == nil {
 		return nil
@@ -206,7 +207,7 @@ func cutNames(names, prefix []string) (rest []string, found bool) {
 
 func entryAt(c *vfs.Call, dir wire.Ino, names []string) (found exclude.Entry, ino wire.Ino, _ error) {
 	ino = dir
-	kind := uint32(syscall.S_IFDIR)
+	kind, owner := uint32(syscall.S_IFDIR), uint32(0)
 	for _, name := range names {
 		if kind != syscall.S_IFDIR {
 			return found, 0, nil
@@ -220,12 +221,38 @@ func entryAt(c *vfs.Call, dir wire.Ino, names []string) (found exclude.Entry, in
 			return found, 0, err
 		}
 		ino = e.Ino
-		kind = e.Attr.Mode & syscall.S_IFMT
+		kind, owner = e.Attr.Mode&syscall.S_IFMT, e.Attr.UID
 	}
 	found = exclude.Entry{Exists: true, IsDir: kind == syscall.S_IFDIR}
 	var err error
 	if kind == syscall.S_IFLNK {
+		found.Trusted = owner == 0
 		found.Link, err = c.Client.Readlink(c.K, ino)
 	}
 	return found, ino, err
+}
+
+// settleDoubts refuses an exclusion that the tree shows to be a slip.
+func (p *Purge) settleDoubts(ctx context.Context, s *vfs.Session, tree Tree) error {
+	trial := exclude.NewTrial(p.Exclude.rules, func(rule *exclude.Rule, pattern string) error {
+		_, err := p.Exclude.paths.addTo(rule, pattern)
+		return err
+	})
+	if trial == nil {
+		return nil
+	}
+	settled := errors.New("each exclusion has matched")
+	walk := &Purge{Since: p.Since, Exclude: p.Exclude, Jobs: p.Jobs, IncludeVolumes: p.IncludeVolumes,
+		OnError: func(error) {}} // the purge itself reports those
+	walk.Exclude.rules = trial.Rules
+	walk.OnFile = func(File) error {
+		if trial.Settled() {
+			return settled
+		}
+		return nil
+	}
+	if err := walk.Run(ctx, s, tree); err != nil && !errors.Is(err, settled) {
+		return err
+	}
+	return trial.Verdict()
 }

@@ -105,6 +105,9 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 		if pr.MayBeMonths {
 			refusal = p.checkMinutes(ctx, session, tree, age)
 		}
+		if refusal == nil {
+			refusal = p.settleDoubts(ctx, session, tree)
+		}
 		if refusal != nil && p.Apply {
 			return refusal
 		}

@@ -103,6 +103,9 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 		if err := s.checkExemptions(ino); err != nil {
 			return err
 		}
+		if err := s.keepUnreached(ino, c.RootPath); err != nil {
+			return err
+		}
 		s.topIno = ino
 		if s.exclude.whole != "" {
 			s.excluded.Add(1)

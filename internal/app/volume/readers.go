@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -41,13 +42,13 @@ func (m *Manager) claimSnapshot(t *tree, spec Spec) (Info, error) {
 	return m.adopt(t, spec.Name, snapshotRecord(s.ref, s.ID))
 }
 
-// snapshotsInUse returns those that volumes read.
-func (t *tree) snapshotsInUse() (map[wire.SnapRef]bool, error) {
+// snapshotsInUse returns those that volumes read, each with the name of one such volume.
+func (t *tree) snapshotsInUse() (map[wire.SnapRef]string, error) {
 	_, entries, err := t.listTop()
 	if err != nil {
 		return nil, err
 	}
-	inUse := map[wire.SnapRef]bool{}
+	inUse := map[wire.SnapRef]string{}
 	for _, e := range entries {
 		if !isLink(e.Mode) || CheckName(e.Name) != nil {
 			continue
@@ -57,7 +58,7 @@ func (t *tree) snapshotsInUse() (map[wire.SnapRef]bool, error) {
 			return nil, fmt.Errorf("%s: %w", Path(e.Name), err)
 		}
 		if ref, ofSnapshot := r.snapshot(); ofSnapshot {
-			inUse[ref] = true
+			inUse[ref] = e.Name
 		}
 	}
 	return inUse, nil
@@ -77,7 +78,7 @@ func (t *tree) releaseSnapshot(s Snapshot) error {
 	if err != nil {
 		return err
 	}
-	if inUse[s.ref] {
+	if inUse[s.ref] != "" {
 		return markErr
 	}
 	return t.deleteSnapshot(s)
@@ -107,7 +108,7 @@ func (m *Manager) deleteMarkedSnapshots(t *tree) error {
 	return err
 }
 
-func (m *Manager) deleteMarked(t *tree, mark string, inUse map[wire.SnapRef]bool) error {
+func (m *Manager) deleteMarked(t *tree, mark string, inUse map[wire.SnapRef]string) error {
 	id, err := t.readLink(mark)
 	if errors.Is(err, ErrNotFound) {
 		return nil
@@ -119,7 +120,7 @@ func (m *Manager) deleteMarked(t *tree, mark string, inUse map[wire.SnapRef]bool
 	switch {
 	case errors.Is(err, ErrNotFound):
 		err = t.removeLink(mark)
-	case err != nil || inUse[s.ref]:
+	case err != nil || inUse[s.ref] != "":
 		return err
 	default:
 		err = t.deleteSnapshot(s)
@@ -128,4 +129,28 @@ func (m *Manager) deleteMarked(t *tree, mark string, inUse map[wire.SnapRef]bool
 		return err
 	}
 	return m.wakeReaper(t.ctx) // the snapshot may have kept the directory of a removed volume
+}
+
+// checkNoAdoptedSnapshots fails if the removal of a volume would delete a snapshot that another volume stands for.
+func (t *tree) checkNoAdoptedSnapshots(name string, dir wire.Ino) error {
+	inUse, err := t.snapshotsInUse()
+	if err != nil {
+		return err
+	}
+	for ref, reader := range inUse {
+		row, err := t.snapshotRow(ref)
+		if errors.Is(err, ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		outlives := ref.Root == dir && strings.HasPrefix(row.Name, snapshotPrefix)
+		inVolume := ref.Root == dir || strings.HasPrefix(row.Path+"/", Path(name)+"/")
+		if inVolume && !outlives {
+			return fmt.Errorf("%w: the volume %s stands for its snapshot %q, so run `capstan volume rm %[2]s` first", errNeeded,
+				printable.Word(reader), row.Name)
+		}
+	}
+	return nil
 }

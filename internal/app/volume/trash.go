@@ -6,6 +6,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -39,7 +42,10 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		if errors.Is(err, ErrAdopted) {
 			err = m.removeAdopted(t, info)
 		} else if err == nil {
-			err = m.revokeAll(ctx, name)
+			err = t.checkNoAdoptedSnapshots(name, dir)
+			if err == nil {
+				err = m.revokeAll(ctx, name)
+			}
 			if err == nil {
 				err = t.discard(name, dir)
 			}
@@ -91,8 +97,11 @@ func (t *tree) discard(name string, dir wire.Ino) error {
 // removedName ends in the inode number, so that no directory of a user has such a name by chance.
 func removedName(name string, dir wire.Ino) string { return removedPrefix + name + "." + dir.String() }
 
+// MayBeRemoved reports whether a name in /volumes is like that of a volume whose deletion is under way.
+func MayBeRemoved(name string) bool { return strings.HasPrefix(name, removedPrefix) }
+
 func isRemoved(e client.DirEntry) bool {
-	return strings.HasPrefix(e.Name, removedPrefix) && strings.HasSuffix(e.Name, "."+e.Ino.String())
+	return MayBeRemoved(e.Name) && strings.HasSuffix(e.Name, "."+e.Ino.String())
 }
 
 // Monitor is the monitor in which Reap runs.
@@ -162,8 +171,11 @@ func (r *reaper) fail(d *reaped, name string, err error) {
 }
 
 func (r *reaper) visit(d *reaped, entry treewalk.Entry) (*reaped, error) {
-	if d.Parent == nil && !strings.HasPrefix(entry.Name, removedPrefix) {
+	if d.Parent == nil && !MayBeRemoved(entry.Name) {
 		return nil, nil
+	}
+	if err := r.checkStillRemoved(d); err != nil {
+		return nil, err
 	}
 	if !isDir(entry.Kind) && d.Parent != nil {
 		if err := r.Unlink(r.caller(), d.Ino, entry.Name); !errors.Is(err, syscall.EPERM) {
@@ -180,6 +192,21 @@ func (r *reaper) visit(d *reaped, entry treewalk.Entry) (*reaped, error) {
 		return nil, err
 	}
 	return d.Enter(entry.Name, e.Ino, cmp.Or(d.State, e.Ino)), nil
+}
+
+// checkStillRemoved returns ENOENT if an administrator has renamed the volume of d, to save what is left.
+func (r *reaper) checkStillRemoved(d *reaped) error {
+	if d.Parent == nil {
+		return nil
+	}
+	for d.Parent.Parent != nil {
+		d = d.Parent
+	}
+	e, err := r.Lookup(r.caller(), d.Parent.Ino, d.Name)
+	if err == nil {
+		r.Forget(e.Ino, 1)
+	}
+	return err
 }
 
 // prepare clears the flags of an entry, and reports whether it is a directory to empty here.
@@ -215,8 +242,8 @@ func (r *reaper) leave(d *reaped, complete bool) error {
 		return nil
 	}
 	defer r.Forget(d.Ino, 1)
-	if !complete {
-		return nil
+	if err := r.checkStillRemoved(d); !complete || err != nil {
+		return err
 	}
 	err := r.Rmdir(r.caller(), d.Parent.Ino, d.Name)
 	if !errors.Is(err, syscall.ENOTEMPTY) {
@@ -230,4 +257,14 @@ func (r *reaper) leave(d *reaped, complete bool) error {
 		return nil // the next walk finds the rest
 	}
 	return err
+}
+
+// BeingRemoved reports whether a local directory of volumes has a removed volume of that name, which the monitors
+// have yet to delete. It is false for any other directory, and for one that the caller may not list.
+func BeingRemoved(dir, name string) bool {
+	if filepath.Base(dir) != volumesDir {
+		return false
+	}
+	entries, err := os.ReadDir(dir)
+	return err == nil && slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), removedPrefix+name+".") })
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -41,6 +42,7 @@ var (
 	ErrAdopted  = errors.New("is adopted, and this is not done to an adopted directory or snapshot")
 	ErrUnusable = errors.New("cannot be used")
 
+	errNeeded   = errors.New("is still needed")
 	errNoQuotas = errors.New("the MDS runs version 0.1.0, which has no quotas: upgrade it first")
 )
 
@@ -88,6 +90,7 @@ type Info struct {
 	Created  time.Time `json:"created"`
 	Layout   Layout    `json:"layout,omitzero"` // if it has one of its own
 	Dir      wire.Ino  `json:"-"`               // for a snapshot, the directory of which it was taken
+	Top      perm.File `json:"-"`               // the owner and mode of its directory, unless it is adopted
 
 	Adopted  bool   `json:"adopted,omitempty"` // Size and MaxFiles are then its directory's, and may be 0
 	ReadOnly bool   `json:"read_only,omitempty"`
@@ -157,6 +160,7 @@ func (t *tree) open(name string) (Info, wire.Ino, error) {
 		info.Path, info.Dir, info.Snapshot = r.path, r.dir, r.source
 		return info, 0, ErrAdopted
 	}
+	info.Top = perm.File{Mode: dir.Attr.Mode & 0o7777, UID: dir.Attr.UID, GID: dir.Attr.GID}
 	var limit, used wire.QuotaAmount
 	if err == nil {
 		limit, used, err = t.Quota(t.caller(), dir.Ino)

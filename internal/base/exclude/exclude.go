@@ -24,12 +24,16 @@ type List []*Rule
 type Rule struct {
 	Text     string
 	Optional bool // it need not match anything
+	HasPlain bool // its patterns include the Plain form of Text
+
+	observes bool // it only notes a match with an entry that no other rule excludes
 
 	globs  []glob
 	former []formerPattern
 
 	matched    atomic.Bool
 	formerOnly atomic.Pointer[string] // a path that rsync would not have excluded
+	doubts     []doubt                // that its command has added
 }
 
 // Parse makes a rule of each pattern.
@@ -114,7 +118,7 @@ func (l List) Has(name string, isDir bool, pathOf func(name string) string) (exc
 	}
 	path := pathOf(name)
 	for _, r := range l {
-		if slices.ContainsFunc(r.globs, func(g glob) bool { return g.matches(path, isDir) }) {
+		if !r.observes && slices.ContainsFunc(r.globs, func(g glob) bool { return g.matches(path, isDir) }) {
 			r.matched.Store(true)
 			excluded = true
 		}
@@ -123,13 +127,23 @@ func (l List) Has(name string, isDir bool, pathOf func(name string) string) (exc
 		return true
 	}
 	for _, r := range l {
-		if slices.ContainsFunc(r.former, func(p formerPattern) bool { return p.matches(name, path, isDir) }) {
+		if !r.observes && slices.ContainsFunc(r.former, func(p formerPattern) bool { return p.matches(name, path, isDir) }) {
 			r.matched.Store(true)
 			r.formerOnly.CompareAndSwap(nil, new(path))
 			excluded = true
 		}
 	}
+	for _, r := range l {
+		if r.observes && !excluded && r.matches(name, path, isDir) {
+			r.matched.Store(true)
+		}
+	}
 	return excluded
+}
+
+func (r *Rule) matches(name, path string, isDir bool) bool {
+	return slices.ContainsFunc(r.globs, func(g glob) bool { return g.matches(path, isDir) }) ||
+		slices.ContainsFunc(r.former, func(p formerPattern) bool { return p.matches(name, path, isDir) })
 }
 
 // Covers reports whether the entry at a path from the root, or a directory above it, is excluded. Unlike Has, it
@@ -140,8 +154,7 @@ func (l List) Covers(path string, isDir bool) bool {
 		above := strings.Join(names[:i+1], "/")
 		dir := isDir || i < len(names)-1
 		for _, r := range l {
-			if slices.ContainsFunc(r.globs, func(g glob) bool { return g.matches(above, dir) }) ||
-				slices.ContainsFunc(r.former, func(p formerPattern) bool { return p.matches(name, above, dir) }) {
+			if !r.observes && r.matches(name, above, dir) {
 				return true
 			}
 		}

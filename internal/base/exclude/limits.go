@@ -15,6 +15,8 @@ const (
 	// A formerPattern tries every combination of its choices on every entry.
 	maxBraces       = 32
 	maxCombinations = 1024
+	// A purge looks up the path of each combination.
+	maxChosenNames = 16 * maxCombinations
 )
 
 // Budget limits the patterns of one command. The zero value has all of it left.
@@ -48,6 +50,8 @@ func checkCost(pattern string) error {
 		return fmt.Errorf("it has more than %d opening braces: write several patterns", maxBraces)
 	case combinations(pattern) > maxCombinations:
 		return fmt.Errorf("its {A,B} stand for more than %d patterns: use a wildcard", maxCombinations)
+	case combinations(pattern) > 1 && combinations(pattern)*strings.Count(pattern, "/") > maxChosenNames:
+		return fmt.Errorf("the paths that its {A,B} stand for have more than %d names in all: use a wildcard", maxChosenNames)
 	}
 	return nil
 }

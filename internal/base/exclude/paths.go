@@ -27,6 +27,7 @@ const (
 type Entry struct {
 	Exists, IsDir bool
 	Link          string // the target of a symbolic link
+	Trusted       bool   // the link is not one that any user could have made, to stop the command
 	Place         Place
 	Below         string // the path from the top, if it is InTree
 }
@@ -37,10 +38,12 @@ type Paths struct {
 	Find func(path string) (Entry, error)
 	// Names lists the directory at such a path, if there is one.
 	Names func(dir string) ([]string, error)
-	Warn  func(warning string)
-	Rules List
-	Top   string // the path of the tree from the root of the file system, if a Place can be other than InTree
-	Bases string // completes "counted from"
+	// Spares, if set, reports whether the command would delete nothing at or below an entry of the tree.
+	Spares func(e Entry) bool
+	Warn   func(warning string)
+	Rules  List
+	Top    string // the path of the tree from the root of the file system, if a Place can be other than InTree
+	Bases  string // completes "counted from"
 }
 
 // Void is the error for exclusions that would not protect what they name.
@@ -58,7 +61,7 @@ func (v *Void) Error() string {
 
 // Check takes the readings of each exclusion, with the plainest last. It returns a *Void, or the error of a lookup.
 func (p Paths) Check(exclusions [][]string) error {
-	c := &checker{Paths: p, listings: map[string][]string{}}
+	c := &checker{Paths: p, listings: map[string][]string{}, links: map[string][]string{}}
 	var void *Void
 	for _, readings := range exclusions {
 		switch fault := c.faultOfLine(readings); {
@@ -81,7 +84,8 @@ func (p Paths) Check(exclusions [][]string) error {
 type checker struct {
 	Paths
 	listings map[string][]string
-	err      error // of the first lookup that failed, which voids the verdict
+	links    map[string][]string // the trusted ones in each directory
+	err      error               // of the first lookup that failed, which voids the verdict
 }
 
 func (c *checker) find(name string) Entry {
@@ -156,20 +160,27 @@ func (c *checker) fault(pattern string) string {
 		return fault
 	}
 	fixed, rest := splitAtWildcard(pattern)
+	if choices := choicesOf(pattern); len(choices) > 1 && !c.find(path.Join(fixed, rest[0])).Exists {
+		return c.faultOfChoices(pattern, choices)
+	}
+	return cmp.Or(c.faultOfPath(pattern), c.faultOfOddName(pattern))
+}
+
+func (c *checker) faultOfPath(pattern string) string {
+	fixed, rest := splitAtWildcard(pattern)
 	at, e := c.nearest(fixed)
 	needsDir := len(rest) > 0 || strings.HasSuffix(pattern, "/")
 	switch {
 	case e.Link != "":
 		target, found := c.follow(fixed)
-		if found.Exists && (found.Place == Elsewhere || c.keeps(found, rest)) || at == fixed && !found.Exists {
+		if found.Exists && !c.endangers(found, rest) || at == fixed && !found.Exists {
 			return ""
 		}
 		if at == fixed {
-			return fmt.Sprintf("the exclusion %q names a symbolic link, and would not keep what that leads to: exclude %q too",
-				pattern, target)
+			return linked(pattern, fixed, target)
 		}
 	case at == fixed && (e.IsDir || !needsDir):
-		return c.faultOfChoices(pattern, fixed, rest)
+		return c.faultOfMatchedLinks(pattern, fixed, rest)
 	case len(namesOf(pattern)) == 1: // as /lost+found, it is a name at the top, which may come and go
 		return misspelt(pattern, fixed, c.similar(fixed, nil, nil))
 	case isLocalFile(pattern):
@@ -191,6 +202,12 @@ func (c *checker) isForAnotherTree(missing, at string, nearest Entry) bool {
 	for _, end := range endsOf(missing)[1:] {
 		if strings.HasPrefix(end+"/", c.Top+"/") || strings.HasPrefix(c.Top, end+"/") {
 			return false
+		}
+		// One name alone, such as a user's, is often in several trees. A path that is out of reach may well exist.
+		if len(namesOf(end)) > 1 && nearest.Place == Elsewhere {
+			if e := c.find(end); e.Exists && e.Place == InTree && c.endangers(e, nil) {
+				return false
+			}
 		}
 	}
 	next := namesOf(strings.TrimPrefix(missing, at))
@@ -229,12 +246,20 @@ func (c *checker) follow(name string) (string, Entry) {
 	return name, Entry{}
 }
 
-// keeps reports whether the rules exclude what the names in rest stand for below an entry, or else all of it.
-func (c *checker) keeps(e Entry, rest []string) bool {
+// endangers reports whether the command may delete what the names in rest stand for below an entry, or else any of it.
+func (c *checker) endangers(e Entry, rest []string) bool {
+	if e.Place != InTree {
+		return e.Place != Elsewhere
+	}
 	if e.IsDir && len(rest) == 0 {
 		rest = []string{"any name"}
 	}
-	return e.Place == InTree && c.Rules.Covers(path.Join(e.Below, path.Join(rest...)), e.IsDir)
+	return !c.Rules.Covers(path.Join(e.Below, path.Join(rest...)), e.IsDir) && (c.Spares == nil || !c.Spares(e))
+}
+
+func linked(pattern, link, target string) string {
+	return fmt.Sprintf("the exclusion %q names the symbolic link %q, and would not keep what that leads to: exclude %q too",
+		pattern, link, target)
 }
 
 func isLocalFile(name string) bool {

@@ -22,7 +22,7 @@ func (c *checker) faultOfJoined(pattern string) string {
 			depth++
 		case pattern[i] == '}':
 			depth--
-		case depth == 0 && pattern[i+1] == '/' && strings.IndexByte(",;: \t", pattern[i]) >= 0:
+		case depth == 0 && pattern[i+1] == '/' && strings.IndexByte(",;: \t\n", pattern[i]) >= 0:
 			second, _ := splitAtWildcard(pattern[i+1:])
 			if second != "/" && c.find(second).Exists && !c.find(path.Clean("/"+pattern[:i+1])).Exists {
 				return fmt.Sprintf("the exclusion %q has several paths, and would keep none of them: give %q as an exclusion of its own",
@@ -33,34 +33,97 @@ func (c *checker) faultOfJoined(pattern string) string {
 	return ""
 }
 
-// faultOfChoices looks in dir for each name that {A,B} in the first of rest stands for.
-func (c *checker) faultOfChoices(pattern, dir string, rest []string) string {
-	if len(rest) == 0 || !innermostChoice.MatchString(rest[0]) || c.find(path.Join(dir, rest[0])).Exists {
+// faultOfOddName looks up a name with a backslash, or with a brace that is no choice, as in proj{1..9} or ${USER}.
+func (c *checker) faultOfOddName(pattern string) string {
+	fixed, rest := splitAtWildcard(pattern)
+	mayHaveChoice := strings.Contains(pattern, ",") && strings.Contains(pattern, "}")
+	if len(rest) == 0 || hasWildcard(rest[0]) || mayHaveChoice || len(namesOf(pattern)) == 1 {
 		return ""
 	}
-	names := choicesOf(rest[0])
-	for _, name := range names {
-		choice := path.Join(dir, name)
-		if !isLiteral(name) || choice == "/" || c.find(choice).Exists {
+	if dir := c.find(fixed); !dir.Exists || dir.Place == Elsewhere {
+		return ""
+	}
+	for _, name := range []string{rest[0], strings.ReplaceAll(rest[0], `\`, ""), choicesOf(rest[0])[0]} {
+		if c.find(path.Join(fixed, name)).Exists {
+			return ""
+		}
+	}
+	return fmt.Sprintf("the exclusion %q matches nothing, because %q has no entry %q, and no shell expands it: "+
+		"correct the path, or remove the exclusion", pattern, fixed, rest[0])
+}
+
+// faultOfChoices judges each path that {A,B} stands for. Some may be missing, unless that looks like a slip.
+func (c *checker) faultOfChoices(pattern string, choices []string) string {
+	spelt := namesOf(strings.Join(choices, "/"))
+	var missing []string
+	for _, choice := range choices {
+		fixed, rest := splitAtWildcard(choice)
+		at, _ := c.nearest(fixed)
+		if _, behindLink := c.follow(fixed); at == fixed || behindLink.Exists {
+			if fault := c.faultOfPath(choice); fault != "" {
+				return fault
+			}
 			continue
 		}
-		if meant := c.similar(choice, rest[1:], names); meant != "" {
-			return misspelt(pattern, choice, meant)
+		names := namesOf(strings.TrimPrefix(fixed, at))
+		first := path.Join(at, names[0])
+		if meant := c.similar(first, append(names[1:], rest...), spelt); meant != "" {
+			return misspelt(pattern, first, meant)
 		}
-		c.Warn(fmt.Sprintf("a choice in the pattern %q matches nothing, because there is no %q", pattern, choice))
+		missing = append(missing, choice)
+	}
+	for _, choice := range missing {
+		if len(missing) == len(choices) { // so each is a path like any other
+			if fault := c.faultOfPath(choice); fault != "" {
+				return fmt.Sprintf("no choice in %q exists, and %s", pattern, fault)
+			}
+		}
+		c.Warn(fmt.Sprintf("the choice %q in the pattern %q matches nothing", choice, pattern))
 	}
 	return ""
 }
 
+// choicesOf leaves a pattern with a backslash as it is, since the limits do not count escaped braces.
 func choicesOf(name string) (names []string) {
 	at := innermostChoice.FindStringSubmatchIndex(name)
-	if at == nil {
+	if at == nil || strings.Contains(name, `\`) {
 		return []string{name}
 	}
 	for choice := range strings.SplitSeq(name[at[2]:at[3]], ",") {
 		names = append(names, choicesOf(name[:at[0]]+choice+name[at[1]:])...)
 	}
 	return names
+}
+
+// faultOfMatchedLinks refuses a pattern such as /scratch/*/envs if it names, through a link in dir, an entry
+// that is in danger.
+func (c *checker) faultOfMatchedLinks(pattern, dir string, rest []string) string {
+	if len(rest) < 2 || !hasWildcard(rest[0]) || !isLiteral(path.Join(rest[1:]...)) {
+		return ""
+	}
+	first, invalid := Parse([]string{"/" + rest[0]})
+	if invalid != nil { // a class or a choice goes on in the next name
+		return ""
+	}
+	for _, name := range c.trustedLinksIn(dir) {
+		if !first.Covers(name, true) {
+			continue
+		}
+		link := path.Join(dir, name)
+		if target, e := c.follow(path.Join(link, path.Join(rest[1:]...))); e.Exists && c.endangers(e, nil) {
+			return linked(pattern, link, target)
+		}
+	}
+	return ""
+}
+
+func (c *checker) trustedLinksIn(dir string) []string {
+	links, known := c.links[dir]
+	if !known {
+		links = slices.DeleteFunc(slices.Clone(c.list(dir)), func(name string) bool { return !c.find(path.Join(dir, name)).Trusted })
+		c.links[dir] = links
+	}
+	return links
 }
 
 // similar names a directory that a missing one may be a slip for, and in which rest is in danger.
@@ -70,7 +133,7 @@ func (c *checker) similar(missing string, rest, except []string) string {
 		if !isSlipFor(path.Base(missing), name) || slices.Contains(except, name) {
 			continue
 		}
-		if e := c.find(path.Join(dir, name)); e.IsDir && e.Place != Elsewhere && !c.keeps(e, rest) {
+		if e := c.find(path.Join(dir, name)); e.IsDir && c.endangers(e, rest) {
 			return name
 		}
 	}

@@ -56,9 +56,12 @@ func Holding(fromRoot string) string {
 // InTree reports whether a path from the root names a tree, or leads into one.
 func InTree(fromRoot string) bool { return slices.Contains(Trees(), Holding(fromRoot)) }
 
-// MayBeInTree is InTree, but also true for a path that may lead into the tree of a gateway whose key has a path.
+// MayBeInTree is InTree, but also true for a path that may lead into the tree of a gateway whose key has a path,
+// or into a tree in a snapshot of the root.
 func MayBeInTree(fromRoot string) bool {
-	return InTree(fromRoot) || slices.Contains(strings.Split(path.Clean("/"+fromRoot), "/"), S3)
+	names := strings.Split(path.Clean("/" + fromRoot)[1:], "/")
+	inSnapshot := len(names) > 2 && names[0] == ".snap" && InTree(names[2])
+	return InTree(fromRoot) || inSnapshot || slices.Contains(names, S3)
 }
 
 // Check returns ErrUntrusted unless an inode may be used for records. fromRoot is Volumes, or lies in a

@@ -41,6 +41,7 @@ func (r *run) copyMissing(past *node, into *target, names []string) {
 		names = nil
 	}
 	for _, name := range names {
+		r.check(filepath.Join(into.path, name), markVolume(past, staging, into, name))
 		r.check(filepath.Join(into.path, name), r.publish(staging, into, name))
 	}
 	r.check(filepath.Join(into.path, stagingName), removeStaging(into.dir, stagingName))

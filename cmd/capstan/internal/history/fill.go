@@ -244,6 +244,12 @@ func (r *run) fill(past, live *node, into *target, depth int) {
 	if token := changeToken(past); token != "" && token == changeToken(live) {
 		return
 	}
+	if r.To == "" && depth <= 2 {
+		if err := checkSameVolume(past, live); err != nil {
+			r.check(into.path, err)
+			return
+		}
+	}
 	if depth == maxDepth {
 		r.check(into.path, fmt.Errorf("it lies %d levels down: name it in another run", maxDepth))
 		return

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
@@ -56,7 +57,7 @@ func locate(path string) (*place, error) {
 	switch {
 	case err != nil:
 	case !isFUSE(dir):
-		err = fmt.Errorf("%q is not in a Capstan mount", path)
+		err = fmt.Errorf("%q %w", path, localmount.ErrNotOnMount)
 	case client.InSnapshot(wire.Ino(dir.Ino)):
 		err = fmt.Errorf("%q is in a snapshot: give the path that it has, or had, in the live tree", path)
 	case slices.Contains(rest, ".."):

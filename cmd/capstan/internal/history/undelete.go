@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/extras"
+	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
@@ -140,6 +141,8 @@ func (u *Undelete) choose(ctx context.Context, p *place, all []snapshot) (snapsh
 // restoreOne copies the path itself. In its old place, it also makes the missing directories above it.
 func (r *run) restoreOne(p *place, s snapshot, past *node) error {
 	names, into := p.dirs[0].below, &target{dir: p.dirs[0].node, path: p.dirs[0].path}
+	// The entries of a removed volume live on for a while, but count as deleted.
+	inTrash := len(names) > 0 && volume.BeingRemoved(into.path, names[0])
 	if r.To != "" {
 		to, err := r.openTo()
 		if err != nil {
@@ -149,7 +152,7 @@ func (r *run) restoreOne(p *place, s snapshot, past *node) error {
 		names, into = []string{filepath.Base(p.path)}, to
 	} else if renamed, err := wasRenamed(past); err != nil {
 		return nofollow.Wrap(s.path(), err)
-	} else if renamed {
+	} else if renamed && !inTrash {
 		return fmt.Errorf("%q was renamed or moved, not deleted: add --to DIR for a copy of %q", p.path, s.path())
 	}
 	if _, err := into.dir.StatEntry(names[0]); err == nil {
@@ -164,7 +167,7 @@ func (r *run) restoreOne(p *place, s snapshot, past *node) error {
 		r.report(Item{Missing, filepath.Join(into.path, filepath.Join(names...)), past.Kind() == unix.S_IFDIR})
 		return nil
 	}
-	r.only, r.keepsRenamed = names, r.To != ""
+	r.only, r.keepsRenamed = names, r.To != "" || inTrash
 	r.copyMissing(parent, into, names[:1])
 	return r.ctx.Err()
 }

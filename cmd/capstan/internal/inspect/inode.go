@@ -114,6 +114,9 @@ func (p Paths) InodeOf(ctx context.Context, c *adminc.Client, what string) (stri
 	go func() {
 		var st syscall.Stat_t
 		err := syscall.Lstat(what, &st)
+		if err == nil && m.FoldsNumbers() {
+			err = errors.New("its mount has the option ino32: add --direct, and give the path from the root of the file system")
+		}
 		ch <- answer{st.Ino, err}
 	}()
 	select {

@@ -29,7 +29,11 @@ const (
 var (
 	// ofAnyProgram matches the variables of the Go runtime and the C library.
 	ofAnyProgram = regexp.MustCompile(`^(GO(GC|MAXPROCS|MEMLIMIT|DEBUG|TRACEBACK)|TZ|LANG|LC_[A-Z]+|TMPDIR|HOME|PATH)$`)
-	reference    = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
+	// expansion finds what a shell would expand. A $ within a name is usual, as in *$py.class.
+	expansion = regexp.MustCompile(`(?:^|[^\\])(\$\{[^}]*\}|\$\([^)]*\))|(?:^|[\s"'/=_-])(\$[A-Za-z_]\w*(?:\.\S{2,3})?)`)
+	// ofWindows matches the names that Windows leaves at the top of a disk.
+	ofWindows = regexp.MustCompile(`(?i)^\$(recycle\.bin|windows\.~..)$`)
+	reference = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
 	// memorySize matches the values of memoryLimit with which the Go runtime starts.
 	memorySize = regexp.MustCompile(`^(|off|\d{1,18}B?|\d{1,15}KiB|\d{1,12}MiB|\d{1,9}GiB|\d{1,6}TiB)$`)
 )
@@ -206,6 +210,11 @@ func (s Spec) checkLine(set setting, earlier map[string]setting) error {
 	for _, used := range reference.FindAllStringSubmatch(set.value, -1) {
 		if slices.Contains(known, used[1]) {
 			return fmt.Errorf("$%s is not expanded in this file: write its value", used[1])
+		}
+	}
+	for _, m := range expansion.FindAllStringSubmatch(set.value, -1) {
+		if text := cmp.Or(m[1], m[2]); !ofWindows.MatchString(text) {
+			return fmt.Errorf("%s is not expanded in this file: write its value, or [$] for that character in a pattern", text)
 		}
 	}
 	return nil

@@ -71,7 +71,8 @@ func cutValue(text string) (value, rest string, err error) {
 		}
 		b.WriteString(piece)
 		text = strings.TrimLeft(after, blanks)
-		goesOn := text != "" && text[0] != '\n' && text[0] != '\\'
+		next := strings.TrimPrefix(text, "\\\n") // the blanks that begin a continued line are kept
+		goesOn := next != "" && strings.IndexByte(blanks+"\n\\", next[0]) < 0
 		if goesOn && text != after && !strings.HasSuffix(b.String(), " ") {
 			err = errGlued
 		}

@@ -238,7 +238,7 @@ func UsedBelow(dir string) (used wire.QuotaAmount, _ error) {
 }
 
 // Usage returns the usage and the limits of each owner in a counted tree, as far as it has been counted.
-func Usage(dir string) ([]wire.OwnerQuota, error) {
+func Usage(dir string) (rows []wire.OwnerQuota, allCounted bool, _ error) {
 	all, err := extras.OwnerReport(byPath(dir))
-	return all.Rows, err
+	return all.Rows, all.Counted >= all.Inodes, err
 }

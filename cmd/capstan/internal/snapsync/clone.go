@@ -35,6 +35,10 @@ func Clone(ctx context.Context, s *vfs.Session, source, target string) (totals s
 		return totals, err
 	}
 	defer root.Close()
+	if s.Squashed && root.Uid != s.Creds.UID { // the clone would act as that owner
+		return totals, fmt.Errorf("%q belongs to user %d, and a key that squashes root clones only the caller's own directories: "+
+			"use `capstan copy`, or a key without --root-squash", source, root.Uid)
+	}
 	from, err := find(ctx, s, at.liveDir, append([]string{wire.SnapDirName, at.name}, at.below...)...)
 	if err != nil || !client.InSnapshot(from) {
 		return totals, cmp.Or(err, fmt.Errorf("%q is no longer in a snapshot", source))

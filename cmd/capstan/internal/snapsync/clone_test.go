@@ -44,7 +44,7 @@ func TestFailedCloneLeavesNothingBehind(t *testing.T) {
 	_, err := Clone(t.Context(), session, snapshot+"/a/b/c/d/e/f/file", parent+"/clone")
 	errtest.Contains(t, err, "not a directory")
 	_, err = Clone(t.Context(), session, snapshot, local+"/clone")
-	errtest.Contains(t, err, "is not on a Capstan mount")
+	errtest.Contains(t, err, "is not in a Capstan mount")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Clone(ctx, session, snapshot, parent+"/clone"); err == nil {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
@@ -65,12 +66,9 @@ func openSnapDir(dir *node, path string) (*node, error) {
 	return nil, err
 }
 
-// ErrNotOnMount says that a path is on another kind of file system.
-var ErrNotOnMount = errors.New("is not on a Capstan mount")
-
 func noSnapDir(path string, fs *unix.Statfs_t) error {
 	if fs.Type != unix.FUSE_SUPER_MAGIC {
-		return fmt.Errorf("%q %w", path, ErrNotOnMount)
+		return fmt.Errorf("%q %w", path, localmount.ErrNotOnMount)
 	}
 	return fmt.Errorf("%q is not a live directory in a Capstan mount: it lies in a snapshot, or its mount is older than version 0.3.0", path)
 }

@@ -92,7 +92,7 @@ func TestMirrorRefusesASourceThatIsNotMounted(t *testing.T) {
 	m := newMirror(t, earlier)
 	mustRound(t, m)
 	m.Source = t.TempDir()
-	expectRefusal(t, m, "is not on a Capstan mount")
+	expectRefusal(t, m, "is not in a Capstan mount")
 
 	clustertest.Expect(t, m.Target, earlier)
 	if _, err := m.Status(); err != nil {

@@ -52,7 +52,7 @@ func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q is not a live directory below the root of a Capstan mount", path)
 	}
-	volumes, err := treecopy.FindSnapshotVolumes(top)
+	volumes, err := treecopy.FindAdoptions(top, true)
 	if err := cmp.Or(err, checkNoRecords(top), checkNoVolumes(top), volumes.Refusal(top)); err != nil {
 		top.Close()
 		return Removed{}, fmt.Errorf("%q: %w", path, err)
@@ -108,7 +108,7 @@ func physicalPath(path string) (string, error) {
 type removal struct {
 	files, dirs, snapshots, schedules, failures atomic.Uint64
 
-	volumes treecopy.SnapshotVolumes // the walk leaves their directories alone
+	volumes treecopy.Adoptions // the walk leaves their directories alone
 
 	reporting sync.Mutex
 	onFailure func(path string, err error)

@@ -35,9 +35,10 @@ type Restored struct {
 	Directory string `json:"directory"`
 	Before    string `json:"before"` // a snapshot of what it held
 
-	Discarded uint64 `json:"discarded_files,omitempty"` // deleted or cut in advance, to make room
-	KeptQuota bool   `json:"kept_quota,omitempty"`      // the directory has another one than in the snapshot
-	Promoted  bool   `json:"promoted,omitempty"`        // it was the target of a mirror
+	Discarded     uint64 `json:"discarded_files,omitempty"` // deleted or cut in advance, to make room
+	ChangedQuotas uint64 `json:"changed_quotas,omitempty"`  // directories below it that had other limits in the snapshot
+	KeptQuota     bool   `json:"kept_quota,omitempty"`      // the directory has another one than in the snapshot
+	Promoted      bool   `json:"promoted,omitempty"`        // it was the target of a mirror
 
 	KeptVolumes []string `json:"kept_volumes,omitempty"` // whose directories the snapshot lacks
 }
@@ -121,6 +122,7 @@ func (x *restoration) run() error {
 		cp := x.copyBack(&treecopy.Update{Base: p.base, Renames: p.renames, KeepFlags: true})
 		err = cp.Run(x.ctx)
 		x.result.add(cp.Totals())
+		x.result.ChangedQuotas += cp.ChangedQuotas()
 	}
 	if x.NoBackup {
 		err = errors.Join(err, x.at.remove(p.before))

@@ -39,6 +39,7 @@ func (x *restoration) restoreBelow(undo func() error) error {
 	cp := x.copyBack(&treecopy.Update{Base: x.source, Doubtful: everything, KeepFlags: true})
 	err = cp.Run(x.ctx)
 	x.result.add(cp.Totals())
+	x.result.ChangedQuotas += cp.ChangedQuotas()
 	return err
 }
 

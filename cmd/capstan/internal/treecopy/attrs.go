@@ -37,8 +37,8 @@ func (r *run) xattrsOf(n *node) (map[string]string, error) {
 	}
 	xattrs := map[string]string{}
 	for _, name := range names {
-		// Older CephFS clients list their virtual ones, and the notice of a purge holds only for its directory.
-		if r.skips(name) || strings.HasPrefix(name, "ceph.") || strings.HasPrefix(name, purgelog.NoticePrefix) {
+		// Older CephFS clients list their virtual ones, and a purge's notice and an origin hold only for their directory.
+		if r.skips(name) || name == originXattr || strings.HasPrefix(name, "ceph.") || strings.HasPrefix(name, purgelog.NoticePrefix) {
 			continue
 		}
 		if value, found, err := n.GetXattr(name); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/exclude"
 	"github.com/capstan-fs/capstan/internal/base/fnmatch"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // MaxJobs limits Copy.Jobs. Each job has up to 2 MiB of buffers.
@@ -57,6 +58,8 @@ type Copy struct {
 	ownersNotKept, linksNotKept, verified, failures atomic.Uint64
 
 	inOtherPools   atomic.Uint64
+	unprotected    atomic.Uint64 // entries that have lost their flags for good
+	changedQuotas  atomic.Uint64 // directories of which a limit was removed or changed
 	settingsHidden atomic.Bool
 	reporting      sync.Mutex
 }
@@ -84,6 +87,9 @@ type Totals struct {
 	SettingsHidden bool `json:"settings_hidden,omitempty"` // see extras.ErrNotShown
 }
 
+// ChangedQuotas counts the directories of which a limit was removed or changed.
+func (c *Copy) ChangedQuotas() uint64 { return c.changedQuotas.Load() }
+
 // Totals may be called during Run.
 func (c *Copy) Totals() Totals {
 	return Totals{c.dirs.Load(), c.files.Load(), c.links.Load(), c.unchanged.Load(), c.removed.Load(), c.bytes.Load(),
@@ -100,6 +106,9 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if err := r.findKeptRecords(); err != nil {
 		return err
 	}
+	if err := r.settleDoubts(); err != nil {
+		return err
+	}
 	if c.DryRun != nil {
 		err = (&planner{verifier: verifier{run: r}}).planTree()
 	} else {
@@ -111,6 +120,14 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if n := c.inOtherPools.Load(); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d files keep the pool of their source, which is not that of their destination; "+
 			"`capstan migrate` moves them", n))
+	}
+	if n := c.unprotected.Load(); n > 0 {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d entries were immutable or append-only, and are now deleted or lack that flag, "+
+			"as in the source; --skip-xattr %s leaves such entries alone", n, wire.InodeFlagsXattr))
+	}
+	if n := c.changedQuotas.Load(); n > 0 {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d directories had limits of their own, and now have the quotas of the source, which may stop writers; "+
+			"--skip-xattr 'ceph.quota.*' keeps quotas", n))
 	}
 	if n := c.failures.Load(); n > 0 && err == nil {
 		return fmt.Errorf("%w, with %d failures", ErrIncomplete, n)
@@ -204,7 +221,7 @@ func (r *run) report(path string, below bool, err error) {
 
 func (r *run) excludes(d *dir, name string, isDir bool) bool {
 	return d.parent == nil && r.keptRecords.InTree(name) ||
-		r.Records == KeepRecords && r.keptRecords.holdsVolume(d, name) ||
+		r.Records == KeepRecords && (r.keptRecords.holdsVolume(d, name) || r.keptRecords.holdsTrash(d, name)) ||
 		r.exclusions.Has(name, isDir, d.path)
 }
 

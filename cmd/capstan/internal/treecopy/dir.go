@@ -106,6 +106,9 @@ func (c *copier) prepare(d *dir) (err error) {
 	if err := c.allow(d.dst, unix.S_IRWXU); err != nil {
 		return inDestination(err)
 	}
+	if err := c.markOrigin(d); err != nil {
+		return inDestination(err)
+	}
 	if !d.startedBare() {
 		if _, d.inherits, err = d.dst.GetXattr(defaultACL); err != nil {
 			return inDestination(err)

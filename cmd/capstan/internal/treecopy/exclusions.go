@@ -1,6 +1,7 @@
 package treecopy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
 )
 
@@ -25,26 +27,58 @@ func (c *Copy) checkPaths(rules exclude.List) error {
 		exclusions = append(exclusions, []string{pattern})
 	}
 	return exclude.Paths{
-		Find:  c.findExcluded,
-		Names: c.surplusIn,
-		Warn:  func(warning string) { c.Warnings = append(c.Warnings, warning) },
-		Rules: rules,
-		Bases: "the top of the source or the destination",
+		Find:   c.findExcluded,
+		Names:  c.namesIn,
+		Spares: func(e exclude.Entry) bool { return !c.deletesIn(rules, e.Below, e.IsDir) },
+		Warn:   func(warning string) { c.Warnings = append(c.Warnings, warning) },
+		Rules:  rules,
+		Bases:  "the top of the source or the destination",
 	}.Check(exclusions)
 }
 
-// surplusIn lists the entries of a directory that only the destination has.
-func (c *Copy) surplusIn(dir string) (names []string, _ error) {
-	entries, err := os.ReadDir(c.Destination + dir)
-	if err != nil {
-		return nil, inDestination(ignoreUnreachable(err))
+// settleDoubts refuses to copy if the trees show an exclusion to be a slip.
+func (r *run) settleDoubts() error {
+	if len(r.exclusions) == 0 {
+		return nil
 	}
-	for _, e := range entries {
-		if c.sourceLacks(path.Join(dir, e.Name())) {
-			names = append(names, e.Name())
+	for _, dir := range []string{r.Destination, r.Source} {
+		absolute, err := filepath.Abs(dir)
+		if err != nil {
+			return err
+		}
+		inFileSystem := localmount.PathInFileSystem(dir)
+		for _, rule := range r.exclusions {
+			doubtBase(rule, absolute, inFileSystem)
 		}
 	}
-	return names, nil
+	trial := exclude.NewTrial(r.exclusions, (*exclude.Rule).Add)
+	if trial == nil {
+		return nil
+	}
+	dry := &Copy{Source: r.Source, Destination: r.Destination, Jobs: r.Jobs, Delete: r.Delete, Records: r.Records,
+		DryRun: func(snapdiff.Change) {}, OnFailure: func(string, error) {}} // the run itself reports those
+	walk := &run{Copy: dry, ctx: r.ctx, roots: r.roots, uid: r.uid, descriptors: r.descriptors, exclusions: trial.Rules,
+		keptRecords: r.keptRecords}
+	return cmp.Or((&planner{verifier: verifier{run: walk}}).planTree(), trial.Verdict())
+}
+
+// doubtBase considers that a rule begins with a path of a tree's top, or with its last names, as it would for tar.
+func doubtBase(rule *exclude.Rule, top, inFileSystem string) {
+	pattern := exclude.Bare(rule.Text)
+	for i := 1; i < len(pattern)-1; i++ {
+		above := pattern[:i]
+		if pattern[i] == '/' && (strings.HasSuffix(top, path.Join("/", above)) || above == inFileSystem || sameDirectory(above, top)) {
+			rule.MayMean(pattern[i:], "a pattern counts from inside "+top+", so write that")
+		}
+	}
+}
+
+func (c *Copy) namesIn(dir string) (names []string, _ error) {
+	entries, err := os.ReadDir(c.Destination + dir)
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names, inDestination(ignoreUnreachable(err))
 }
 
 func (c *Copy) sourceLacks(name string) bool {
@@ -52,7 +86,8 @@ func (c *Copy) sourceLacks(name string) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-// findExcluded calls an entry a link only if the copy would delete what it leads to.
+// findExcluded calls an entry a link only if the source lacks what it leads to. Otherwise the link itself is
+// probably meant, as with current -> releases/5.
 func (c *Copy) findExcluded(name string) (exclude.Entry, error) {
 	inDst, dstErr := lstatBelow(c.Destination, name)
 	inSrc, srcErr := lstatBelow(c.Source, name)
@@ -75,6 +110,7 @@ func (c *Copy) findExcluded(name string) (exclude.Entry, error) {
 		copied, err := lstatBelow(c.Source, "/"+below)
 		if copied == nil {
 			e.Link = "/" + below
+			e.Trusted = true
 		}
 		return e, inSource(err)
 	}
@@ -131,11 +167,11 @@ func (c *Copy) checkBases(rules exclude.List) error {
 	return nil
 }
 
-// misses reports whether a pattern leads nowhere in the destination, although its rest names entries that are in
+// misses reports whether a pattern leads nowhere in both trees, although its rest names entries that are in
 // danger. A relative pattern may be meant for deeper directories, so for it only a deletion counts.
 func (c *Copy) misses(rules exclude.List, pattern, rest string) bool {
 	meant := matchesIn(c.Destination, rest)
-	if len(meant) == 0 || len(matchesIn(c.Destination, pattern)) > 0 {
+	if len(meant) == 0 || len(matchesIn(c.Destination, pattern)) > 0 || len(matchesIn(c.Source, pattern)) > 0 {
 		return false
 	}
 	return path.IsAbs(pattern) || c.Delete && slices.ContainsFunc(meant, func(name string) bool {

@@ -40,7 +40,7 @@ func (c *copier) visit(j *job, d *dir, e entry) (*dir, error) {
 		src.Close()
 		return nil, nil
 	}
-	if keeps, err := c.keepsVolume(d, e.Name, src); keeps || err != nil {
+	if keeps, err := c.keepsVolume(d, d.target(e.Name), src); keeps || err != nil {
 		src.Close()
 		if err == nil && c.Records == ReplaceRecords {
 			err = inDestination(ownrecords.ErrReserved)

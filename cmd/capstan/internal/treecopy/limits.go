@@ -70,6 +70,9 @@ func (c *copier) noteQuota(d *dir) error {
 	if err != nil || want.Equal(have) {
 		return err
 	}
+	if !have.Or(want).Equal(want) {
+		c.changedQuotas.Add(1)
+	}
 	path := d.path("")
 	return c.limits.quotas.put(keyOf(path), pendingQuota{[]byte(path), want})
 }
@@ -158,6 +161,13 @@ func (c *copier) mayClear(want uint32) bool {
 	return (c.Update == nil || !c.Update.KeepFlags) && (c.Delete || want != 0)
 }
 
+// noteUnprotected follows the clearing of an entry's flags for a source with the wanted ones.
+func (c *copier) noteUnprotected(want uint32) {
+	if want == 0 {
+		c.unprotected.Add(1)
+	}
+}
+
 // despiteFlags repeats a change of a file's names that its flags refuse. Its other names keep them.
 func (c *copier) despiteFlags(n *node, want uint32, change func() error) error {
 	err := change()
@@ -170,6 +180,7 @@ func (c *copier) despiteFlags(n *node, want uint32, change func() error) error {
 	}
 	err = errors.Join(change(), n.Stat())
 	if n.Nlink == 0 {
+		c.noteUnprotected(want)
 		return err
 	}
 	return errors.Join(err, n.SetFlags(flags))
@@ -184,6 +195,7 @@ func (c *copier) deferFlags(d *dir, name string, dst *node, want, have uint32) e
 		} else if err != nil {
 			return inDestination(err)
 		}
+		c.noteUnprotected(want)
 	}
 	if want == 0 || want == have && !cleared {
 		return nil

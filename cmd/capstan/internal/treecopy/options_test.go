@@ -130,7 +130,11 @@ func TestAnExclusionThatBeginsWithTheSourceStopsADeletion(t *testing.T) {
 	name := src[strings.LastIndexByte(src, '/')+1:]
 	err := (&Copy{Source: name, Destination: dst, Jobs: 1, Delete: true, Exclude: []string{name + "/keep"}}).Run(t.Context())
 	errtest.Contains(t, err, `write "/keep"`)
-	mustRun(t, &Copy{Source: name, Destination: dst, Delete: true, Exclude: []string{name + "/same", "/keep"}})
+	for _, pattern := range []string{"/same", "/{same,other}", "/**/f"} { // these would only be overwritten
+		err = (&Copy{Source: name, Destination: dst, Jobs: 1, Exclude: []string{name + pattern}}).Run(t.Context())
+		errtest.Contains(t, err, `but "`+pattern+`" would`)
+	}
+	mustRun(t, &Copy{Source: name, Destination: dst, Delete: true, Exclude: []string{name + "/absent", "/keep"}})
 }
 
 func TestDryRunListsWhatTheCopyThenDoes(t *testing.T) {

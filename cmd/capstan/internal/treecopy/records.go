@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -34,6 +35,8 @@ const (
 type Records struct {
 	trees   []string // the names of entries
 	volumes string   // the path of /volumes, if that is the directory or an entry
+
+	adoptions Adoptions // a copy refuses to remove those that have been renamed
 
 	// Volumes are those that the source lacks. FindRecords leaves them to FindVolumes.
 	Volumes Volumes
@@ -58,12 +61,8 @@ func FindRecords(dir *nofollow.Node) (r Records, _ error) {
 		r.volumes = ownrecords.Volumes
 		return r, nil
 	}
-	parent, err := statIfAny(dir, "..")
-	if err != nil || parent.Dev != dir.Dev || wire.Ino(parent.Ino) != wire.RootIno {
-		return r, err
-	}
-	volumes, err := statIfAny(dir, "../"+ownrecords.Volumes)
-	if volumes.Ino == dir.Ino {
+	isVolumes, err := IsVolumes(dir, ".")
+	if isVolumes {
 		r.volumes = "."
 	}
 	return r, err
@@ -81,21 +80,30 @@ func (r Records) IsVolumeRecord(below string, mode, uid uint32) bool {
 }
 
 // Allowed returns what a copy with KeepRecords makes of changes. It moves nothing into or out of a volume, nor a
-// directory above one, so such a rename becomes a removal and an addition.
+// directory above one or a removed one, so such a rename becomes a removal and an addition.
 func (r Records) Allowed(changes []snapdiff.Change) (allowed []snapdiff.Change) {
 	for _, c := range changes {
-		switch {
+		switch inTrash := r.inTrash(c.Path) || r.inTrash(c.OldPath); {
 		case r.keeps(c):
-		case c.Kind == snapdiff.Renamed && (r.Volumes.Touches(c.From) || r.Volumes.Touches(c.Path)):
+		case c.Kind == snapdiff.Renamed && (r.Volumes.Touches(c.From) || r.Volumes.Touches(c.Path) || inTrash):
 			allowed = append(allowed, r.Allowed([]snapdiff.Change{
 				{Kind: snapdiff.Removed, Path: c.From, Dir: c.Dir, OldPath: c.OldPath, Old: c.Old},
 				{Kind: snapdiff.Added, Path: c.Path, Dir: c.Dir, New: c.New},
 			})...)
-		case !r.Volumes.Contains(c.Path):
+		case !r.Volumes.Contains(c.Path) && !inTrash:
 			allowed = append(allowed, c)
 		}
 	}
 	return allowed
+}
+
+// inTrash reports whether a path names a removed volume, or leads into one. The monitors are deleting all there.
+func (r Records) inTrash(below string) bool {
+	inVolumes := r.volumes == "."
+	if r.volumes == ownrecords.Volumes {
+		below, inVolumes = strings.CutPrefix(below, r.volumes+"/")
+	}
+	return inVolumes && volume.MayBeRemoved(below)
 }
 
 func (r Records) keeps(c snapdiff.Change) bool {
@@ -106,6 +114,10 @@ func (r Records) keeps(c snapdiff.Change) bool {
 
 func (r Records) holdsVolume(d *dir, name string) bool {
 	return len(r.Volumes) > 0 && r.Volumes[d.path(name)] != ""
+}
+
+func (r Records) holdsTrash(d *dir, name string) bool {
+	return volume.MayBeRemoved(name) && r.inTrash(d.path(name))
 }
 
 func inCluster(dir *node) bool {
@@ -131,10 +143,14 @@ func (r *run) findKeptRecords() (err error) {
 	if r.Records == MirrorRecords || r.roots.dst == nil || r.roots.file != "" && r.Records == KeepRecords {
 		return nil
 	}
+	if r.keptRecords, err = FindRecords(r.roots.dst); err != nil {
+		return inDestination(err)
+	}
 	if r.roots.file != "" {
+		r.keptRecords.trees = nil // a file cannot replace one
 		return r.checkTreeOfDestination()
 	}
-	if r.keptRecords, err = FindRecords(r.roots.dst); err != nil {
+	if r.keptRecords.adoptions, err = FindAdoptions(r.roots.dst, false); err != nil {
 		return inDestination(err)
 	}
 	if r.keptRecords.Volumes, err = FindVolumes(r.roots.dst, r.roots.src, r.Records); err != nil || r.Records == KeepRecords {
@@ -205,6 +221,13 @@ func (r *run) keepsVolume(d *dir, name string, src *node) (bool, error) {
 		return false, nil
 	}
 	old, err := statIfAny(d.dst, name)
-	replaces := r.Records == ReplaceRecords && r.keptRecords.IsVolumeRecord(d.path(name), src.Mode, src.Uid)
-	return r.keptRecords.IsVolumeRecord(d.path(name), old.Mode, old.Uid) && !replaces, inDestination(err)
+	if err != nil || !r.keptRecords.IsVolumeRecord(d.path(name), old.Mode, old.Uid) {
+		return false, inDestination(err)
+	}
+	if r.Records != ReplaceRecords || !r.keptRecords.IsVolumeRecord(d.path(name), src.Mode, src.Uid) {
+		return true, nil
+	}
+	target, err := src.Readlink()
+	_, isRecord := volume.ParseAdoption(target)
+	return !isRecord, inSource(err)
 }

@@ -34,7 +34,9 @@ func (c *copier) remove(d *dir, name string) (*dir, error) {
 	}
 	flags, err := c.flagsOf(old)
 	if err == nil && flags != 0 && c.mayClear(0) {
-		err = old.SetFlags(0)
+		if err = old.SetFlags(0); err == nil {
+			c.noteUnprotected(0)
+		}
 	}
 	// An empty directory needs no rights of its own. For any other, the walk reports what is missing.
 	if err = errors.Join(err, c.allow(old, unix.S_IRWXU)); err != nil && d.dst.Rmdir(name) == nil {
@@ -60,6 +62,8 @@ func (r *run) openSurplus(d *dir, name string) (old *node, sub *dir, err error) 
 		err = inDestination(errVolume(r.keptRecords.Volumes[d.path(name)]))
 	case old.MountedIn(d.dst):
 		err = inDestination(errOtherMount)
+	case r.keptRecords.adoptions.Refusal(old) != nil:
+		err = inDestination(r.keptRecords.adoptions.Refusal(old))
 	case r.roots.srcID.is(old):
 		err = errOverlap
 	default:

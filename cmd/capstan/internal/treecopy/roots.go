@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
@@ -52,12 +54,16 @@ func openRoots(c *Copy) (_ *roots, err error) {
 		return nil, err
 	}
 	r.dstID = identify(r.dst)
+	deletes := c.Delete && c.SourceDir == nil // a caller that has opened the directories has checked them
 	switch {
 	case r.dst.Kind() != unix.S_IFDIR:
 		return nil, fmt.Errorf("%s is not a directory", c.Destination)
-	case r.srcID.contains(r.dst):
+	case r.srcID.contains(r.dst), deletes && !r.inSnapshot && placeOf(r.dst).Below(placeOf(r.src)):
 		return nil, inside
-	case r.dstID.contains(r.src) && !r.inSnapshot:
+	case deletes && r.inSnapshot && placeOf(r.src).Below(placeOf(r.dst)):
+		return nil, fmt.Errorf("the source %s is the snapshot of a directory inside the destination %s, so all beside it would be deleted: "+
+			"name that directory itself as the destination", c.Source, c.Destination)
+	case !r.inSnapshot && (r.dstID.contains(r.src) || deletes && placeOf(r.src).Below(placeOf(r.dst))):
 		return nil, fmt.Errorf("the source %s lies inside the destination %s", c.Source, c.Destination)
 	}
 	return r, nil
@@ -199,6 +205,15 @@ func (id dirID) is(n *node) bool {
 	}
 	other := identify(n)
 	return other.cluster == id.cluster && other.birth == id.birth
+}
+
+// placeOf sees what contains cannot: the ancestors of a mount's root, and the live directory of a snapshot's.
+func placeOf(n *node) localmount.Place {
+	dir, err := os.Readlink(n.ProcPath())
+	if err != nil {
+		return localmount.Place{}
+	}
+	return localmount.PlaceOf(dir)
 }
 
 // contains reports whether n is the directory or lies below it. The search ends at an ancestor that the

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/ownrecords"
@@ -53,25 +52,26 @@ func FindVolumes(dir, src *nofollow.Node, policy RecordsPolicy) (Volumes, error)
 	return found, nil
 }
 
-// SnapshotVolumes has the names of the volumes that are snapshots, by the directories of which those were taken.
-// Such a volume follows its directory through renames, so FindVolumes may miss it.
-type SnapshotVolumes map[wire.Ino]string
+// Adoptions has the names of adopted volumes by the inodes of their directories. It knows a directory that has been
+// renamed, which FindVolumes misses.
+type Adoptions map[wire.Ino]string
 
-// FindSnapshotVolumes returns those of the whole file system that dir lies in.
-func FindSnapshotVolumes(dir *nofollow.Node) (SnapshotVolumes, error) {
+// FindAdoptions returns those of the whole file system that dir lies in. With snapshots, it also has the
+// directories of which an adopted snapshot was taken.
+func FindAdoptions(dir *nofollow.Node, snapshots bool) (Adoptions, error) {
 	all, _, err := volumesAround(dir)
-	found := SnapshotVolumes{}
+	found := Adoptions{}
 	for _, v := range all {
-		if v.Snapshot {
+		if v.Dir != 0 && (snapshots || !v.Snapshot) {
 			found[v.Dir] = v.name
 		}
 	}
 	return found, err
 }
 
-// Refusal is nil unless a snapshot of the directory is a volume.
-func (v SnapshotVolumes) Refusal(dir *nofollow.Node) error {
-	if name, found := v[wire.Ino(dir.Ino)]; found {
+// Refusal is nil unless the removal of a directory would destroy one of the volumes.
+func (a Adoptions) Refusal(dir *nofollow.Node) error {
+	if name, found := a[wire.Ino(dir.Ino)]; found {
 		return errVolume(name)
 	}
 	return nil
@@ -89,9 +89,9 @@ func (v listedVolume) wouldGo(dir, src *node, below string, policy RecordsPolicy
 		return false, err
 	}
 	defer live.Close()
-	replaced := v.Dir != 0 && v.Dir != wire.Ino(live.Ino)         // so a restore may bring the adopted one back
-	byInode := policy == KeepRecords && !replaced && below != "." // who names the volume itself means it
-	if remains, err := remainsIn(src, below, live, byInode); remains || err != nil {
+	replaced := v.Dir != 0 && v.Dir != wire.Ino(live.Ino)           // so a restore may bring the adopted one back
+	byOrigin := policy == KeepRecords && v.Dir == 0 && below != "." // who names the volume itself means it
+	if remains, err := remainsIn(src, below, live, byOrigin); remains || err != nil {
 		return false, err
 	}
 	if v.Dir != 0 {
@@ -105,17 +105,16 @@ func (v listedVolume) wouldGo(dir, src *node, below string, policy RecordsPolicy
 	return hasQuota, err
 }
 
-func remainsIn(src *node, below string, live *node, byInode bool) (bool, error) {
+func remainsIn(src *node, below string, live *node, byOrigin bool) (bool, error) {
 	earlier, err := directoryIfAny(src, below)
 	if earlier == nil {
 		return false, err
 	}
 	defer earlier.Close()
-	if !byInode {
+	if !byOrigin {
 		return true, nil
 	}
-	mask, err := snapdiff.InoMask(src)
-	return earlier.Ino^mask == live.Ino, err
+	return SameOrigin(earlier, live)
 }
 
 // volumesAround lists all volumes, and returns the path of dir from the root, which is empty for the root itself.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/treewalk"
 )
 
@@ -85,7 +86,7 @@ func (du *Du) runOne(ctx context.Context, path string) (Usage, error) {
 	top.Close()
 	switch {
 	case errors.Is(err, unix.ENODATA) || errors.Is(err, unix.EOPNOTSUPP):
-		return Usage{}, fmt.Errorf("%q is not in a Capstan mount", path)
+		return Usage{}, fmt.Errorf("%q %w", path, localmount.ErrNotOnMount)
 	case err != nil:
 		return Usage{}, fmt.Errorf("%q: %w", path, err)
 	}

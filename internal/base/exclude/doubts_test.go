@@ -1,0 +1,79 @@
+package exclude
+
+import (
+	"os"
+	"path"
+	"strings"
+	"testing"
+)
+
+// try walks some paths, and returns the verdict.
+func try(t *testing.T, pattern string, paths ...string) error {
+	t.Helper()
+	rules, err := Parse([]string{pattern})
+	if err != nil {
+		t.Fatal(err)
+	}
+	trial := NewTrial(rules, (*Rule).Add)
+	if trial == nil {
+		return nil
+	}
+	for _, p := range paths {
+		if trial.Rules.Has(path.Base(p), false, func(string) string { return p }) != rules.Covers(p, false) {
+			t.Errorf("%q: the trial does not exclude the same as the rule, for %s", pattern, p)
+		}
+	}
+	return trial.Verdict()
+}
+
+func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{"keep.list": "# ticket 1\nann/envs  # ticket 2\n", ".env": "KEY=value\n"} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tree := []string{"ann/envs", "ann/a.keep", "bob/photo.png", "bob/rcs,v", "v"}
+	for pattern, advice := range map[string]string{
+		"envs,*.gone":           "of its own",
+		"envs *.keep":           "of its own",
+		"envs  # ticket 12":     "comment",
+		`"envs"`:                "quotes",
+		"$SCRATCH/ann/envs":     "expanded $SCRATCH",
+		"~/work/keep/a.keep":    "expanded ~",
+		"envs--exclude=.conda":  "before any flag",
+		"envs--empty-dirs":      "before any flag",
+		"envs--bert-base":       "",
+		"keep.list":             "--exclude-from",
+		"envs photo.png gone":   "of its own",
+		"envs# conda":           "before any comment",
+		"--exclude=envs":        "write only that",
+		"*.png,cover":           "",
+		"envs,":                 "without a separator",
+		"gone  # for ann, envs": "",
+		".env":                  "",
+		"*,v":                   "",
+		"Screenshot *.png":      "",
+		"*.{keep,gone}":         "",
+		"~snapshot/*":           "",
+	} {
+		err := try(t, pattern, tree...)
+		if (err == nil) != (advice == "") || err != nil && !strings.Contains(err.Error(), advice) {
+			t.Errorf("%q: %v, want %q", pattern, err, advice)
+		}
+		if advice != "" && !strings.Contains(pattern, "#") {
+			if err := try(t, escaped(pattern), tree...); err != nil {
+				t.Errorf("the advice for %q: %v", pattern, err)
+			}
+			if rules, err := Parse([]string{escaped(pattern)}); err != nil || !rules.Covers(strings.ReplaceAll(pattern, "*", "x"), false) {
+				t.Errorf("%q does not match what %q does: %v", escaped(pattern), pattern, err)
+			}
+		}
+	}
+	if err := try(t, "{envs, *.keep}", tree...); err == nil {
+		t.Error("a blank in a choice passes")
+	}
+	if err := try(t, "keep.list", "ann/envs", "ann/keep.list"); err != nil {
+		t.Errorf("a pattern that matches: %v", err)
+	}
+}
