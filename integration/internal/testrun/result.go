@@ -69,8 +69,8 @@ func (r result) skips() (lines []string) {
 	return lines
 }
 
-// firstMessages repeats what the tests that failed logged first. The reason of a failure is among
-// that, while the end of the output is the daemons' logs.
+// firstMessages repeats what the tests that failed logged first, and what they logged last. The reason of
+// a failure is among those messages, while the end of the output is the daemons' logs.
 func (r result) firstMessages() string {
 	const most, longest = 8, 400
 	failed := r.tests(failLine)
@@ -79,9 +79,12 @@ func (r result) firstMessages() string {
 	for line := range strings.Lines(r.output) {
 		if m := switchLine.FindStringSubmatch(line); m != nil {
 			current = m[1]
-		} else if logLine.MatchString(line) && slices.Contains(failed, current) && len(lines) < most {
+		} else if logLine.MatchString(line) && slices.Contains(failed, current) {
 			lines = append(lines, fmt.Sprintf("%.*s\n", longest, strings.TrimSuffix(line, "\n")))
 		}
+	}
+	if len(lines) > 2*most {
+		lines = slices.Replace(lines, most, len(lines)-most, "    ...\n")
 	}
 	return "first messages of " + r.name + ":\n" + strings.Join(lines, "")
 }
