@@ -70,6 +70,7 @@ var slips = map[string][]slip{
 		refused(". --unused 1ms --apply --on 7d", "--on only lists: leave out --apply"),
 		refused(". --unused 1ms --apply --record-every 7d", "needs --record"),
 		refused("--job $T/missing", "there is no"),
+		refused("--job <(printf 'DIR=/scratch\\nUNUSED=30d\\nCAPSTAN_OPTS=--on=7d')", "the timer cannot run"),
 		refused("--job <(printf 'DIR=/scratch\\nUNUSED=1m')", "write 30d for months"),
 		warned("--job <(printf 'DIR=bob\\nUNUSED=1ms\\nCAPSTAN_OPTS=--exclude=f')", "excluded 1"),
 		refused(". --unused 1ms --apply --exclude '$SCRATCH/job'", "nothing has expanded"),
@@ -85,6 +86,7 @@ var slips = map[string][]slip{
 		refused(". --pool meta", "holds no file data"),
 		refused(". --pool data --from dta", "there is no pool"),
 		refused(". --pool data --unused 30", "no duration"),
+		refused(". --pool data --exclude 'job,*.keep'", "of its own"),
 	},
 	"copy": {
 		refused("$T/empty . --delete --exclude --dry-run", "--exclude lacks its value"),

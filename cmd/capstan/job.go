@@ -114,8 +114,16 @@ func (j *jobFlag) setFlags(job jobfile.Job) error {
 		}
 	})
 	err := own.Parse(slices.Concat(job.Flags, job.Options))
+	clash := "" // with the flags of the timer's run, which a preview lacks
+	own.Visit(func(f *pflag.Flag) {
+		if slices.Contains([]string{"on", "record", "forget"}, f.Name) {
+			clash = f.Name
+		}
+	})
 	switch {
 	case err != nil:
+	case clash != "":
+		err = fmt.Errorf("%s has --%s, with which the timer cannot run: remove it", jobfile.Options, clash)
 	case own.NArg() > 0:
 		err = fmt.Errorf("%s has the word %.80q, which belongs to no flag; comments need lines of their own", jobfile.Options, own.Arg(0))
 	case own.Changed("apply") && own.Lookup("apply").Value.String() == "false":

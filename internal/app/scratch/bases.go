@@ -38,17 +38,18 @@ func (t treePaths) otherBases(pattern string) (tops []string) {
 	return tops
 }
 
-// addOtherBases adds a relative pattern of several names for each of those. It passes over a base from which only wildcards
-// are left: data/* is not meant to keep all that is in /data.
+// addOtherBases adds a relative pattern of several names for each of those. To keep the whole tree, the pattern needs two
+// names without a star: data/* is not meant to keep all that is in /data.
 func (t treePaths) addOtherBases(rule *exclude.Rule, pattern string) (coversTree bool, _ error) {
 	names := components(pattern)
+	isSpecific := len(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return strings.Contains(name, "*") })) > 1
 	for _, top := range t.otherBases(pattern) {
 		below := strings.Join(names[min(len(components(top)), len(names)):], "/")
-		if len(names) < 2 || below != "" && strings.Trim(below, "*/") == "" {
+		if len(names) < 2 || below != "" && strings.Trim(below, "*/") == "" && !isSpecific {
 			continue
 		}
 		covers, err := rule.AddPath(pattern, top)
-		if covers && !strings.Contains(names[0], "*") || err != nil {
+		if covers && (isSpecific || !strings.Contains(names[0], "*")) || err != nil {
 			return covers, err
 		}
 	}

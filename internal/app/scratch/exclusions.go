@@ -120,14 +120,16 @@ func (e *Exemptions) add(paths treePaths, rule *exclude.Rule, patterns []string)
 		if err := e.budget.Take(pattern); err != nil {
 			return err
 		}
-		coversTree, err := paths.addTo(rule, pattern)
-		if err != nil {
-			return err
+		for _, choice := range exclude.WithChoices(pattern) {
+			coversTree, err := paths.addTo(rule, choice)
+			if err != nil {
+				return err
+			}
+			if coversTree {
+				e.whole = rule.Text
+			}
 		}
 		e.patterns = append(e.patterns, pattern)
-		if coversTree {
-			e.whole = rule.Text
-		}
 	}
 	return nil
 }

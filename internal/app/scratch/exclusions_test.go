@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/base/exclude"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
@@ -30,6 +31,10 @@ func TestExemptionHoldsWhereverThePurgeBegins(t *testing.T) {
 		{"{ann,bob}/envs", "@/s/ann", envs},
 		{"*/envs", "@/s/ann", envs},
 		{"[r-t]/ann/envs", "@/s/ann", envs},
+		{"s/ann/*", "@/s/ann", all},
+		{"*/s/ann", "@/s/ann", all},
+		{"{@/s/ann/envs,@/s/bob}", "@/s/ann", envs},
+		{"@/s/{ann/,bob/envs}", "@/s/ann", all},
 		{"ann/*", "@/s/ann", nothing},
 		{"../x/envs", "../x", envs},
 		{"@/s/{ann,bob}/envs", "@/s/ann", envs},
@@ -130,6 +135,7 @@ func TestAnExclusionThatLeadsNowhereStopsThePurge(t *testing.T) {
 		"ROOT/tree/*/f":                                  rootsLink,
 		"ROOT/tree/*/*.keep":                             "",
 		"ROOT/tree/{ann,bea}/evns":                       `did you mean "envs"`,
+		"{ROOT/tree/ann/gone,/lustre/x}":                 "no choice",
 		"ROOT/tree/{ann,bea}/gone":                       "no choice",
 		"ROOT/tree/{anm/envs,bea/envs}":                  `did you mean "ann"`,
 		"ROOT/tree/*/envs":                               "",
@@ -210,6 +216,19 @@ func TestListThatIsGivenAsAPatternStopsThePurge(t *testing.T) {
 	s.purge.Exclude, err = DirectExclusions(s.clusterPath("tree"), []string{"keep.list"}, nil)
 	treetest.Must(t, err)
 	errtest.Contains(t, s.run(t.Context()), "write --exclude-from")
+
+	inTree := s.dir + "/tree/keep.list"
+	treetest.Must(t, os.WriteFile(inTree, []byte(s.dir+"/tree/proj\n"), 0o600))
+	tree, err := OnMount(s.dir + "/tree")
+	treetest.Must(t, err)
+	for pattern, refused := range map[string]bool{inTree: true, exclude.Escaped(inTree): false} {
+		s.purge = Purge{Apply: true, Jobs: 1, Since: time.Unix(1, 0)}
+		s.purge.Exclude, err = Exclusions(tree.Path, []string{pattern}, nil)
+		treetest.Must(t, err)
+		if err := s.runOn(t.Context(), tree); (err != nil) != refused {
+			t.Errorf("%s: %v", pattern, err)
+		}
+	}
 
 	s.purge = Purge{Apply: true, Jobs: 1, Since: time.Unix(1, 0)}
 	s.purge.Exclude, err = DirectExclusions(s.clusterPath("tree"), []string{"keep.list", "f"}, []string{"keep.list"})

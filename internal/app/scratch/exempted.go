@@ -1,7 +1,6 @@
 package scratch
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -41,7 +40,7 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 			return fmt.Errorf("look for the exclusion %q: %w", file, err)
 		} else if isList {
 			refusal = fmt.Errorf("the exclusion %q is a file of this host that lists paths to keep, and is not read: "+
-				"write --exclude-from", file)
+				"write --exclude-from; to keep only that file, write `%s`, in single quotes for a shell", file, exclude.Escaped(file))
 		}
 	}
 	if len(e.emptyFiles) > 0 {
@@ -58,11 +57,7 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 }
 
 // isListForTree reports whether a local file has a path that leads into the tree, to something that is not exempt.
-// A pattern that names a file of the tree itself, as a full path or from its top, is meant for that file.
 func (s *sweep) isListForTree(top wire.Ino, file string) (bool, error) {
-	if e, err := s.findExempt(top, path.Clean("/"+file)); e.Exists || err != nil {
-		return false, err
-	}
 	text, err := smallfile.Read(file, maxExclusionsMiB)
 	if errors.Is(err, fs.ErrPermission) { // --exclude-from could not read it either
 		return false, nil
@@ -230,29 +225,4 @@ func entryAt(c *vfs.Call, dir wire.Ino, names []string) (found exclude.Entry, in
 		found.Link, err = c.Client.Readlink(c.K, ino)
 	}
 	return found, ino, err
-}
-
-// settleDoubts refuses an exclusion that the tree shows to be a slip.
-func (p *Purge) settleDoubts(ctx context.Context, s *vfs.Session, tree Tree) error {
-	trial := exclude.NewTrial(p.Exclude.rules, func(rule *exclude.Rule, pattern string) error {
-		_, err := p.Exclude.paths.addTo(rule, pattern)
-		return err
-	})
-	if trial == nil {
-		return nil
-	}
-	settled := errors.New("each exclusion has matched")
-	walk := &Purge{Since: p.Since, Exclude: p.Exclude, Jobs: p.Jobs, IncludeVolumes: p.IncludeVolumes,
-		OnError: func(error) {}} // the purge itself reports those
-	walk.Exclude.rules = trial.Rules
-	walk.OnFile = func(File) error {
-		if trial.Settled() {
-			return settled
-		}
-		return nil
-	}
-	if err := walk.Run(ctx, s, tree); err != nil && !errors.Is(err, settled) {
-		return err
-	}
-	return trial.Verdict()
 }

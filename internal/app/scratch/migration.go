@@ -107,11 +107,19 @@ func (m *Migration) Run(ctx context.Context, s *vfs.Session, tree Tree) (err err
 	if err != nil {
 		return fmt.Errorf("%s: %w", path.Join(tree.Path, tree.only), err)
 	}
+	refusal := m.Exclude.settleDoubts(ctx, s, tree, m.Jobs, !skipVolumes)
 	var guard *unconfirmedGuard
 	if !m.DryRun {
+		if refusal != nil {
+			return refusal
+		}
 		guard = &unconfirmedGuard{maps: s.Maps, allPools: true}
 	}
-	return m.run(ctx, s, tree, plan{chore: m, exclude: m.Exclude, jobs: m.Jobs, skipVolumes: skipVolumes, guard: guard, onError: m.OnError})
+	err = m.run(ctx, s, tree, plan{chore: m, exclude: m.Exclude, jobs: m.Jobs, skipVolumes: skipVolumes, guard: guard, onError: m.OnError})
+	if refusal != nil && err == nil {
+		m.warn(fmt.Sprintf("without --dry-run this migration would be refused: %v", refusal))
+	}
+	return err
 }
 
 func (m *Migration) prepare(context.Context, *vfs.Call) error { return nil }

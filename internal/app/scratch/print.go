@@ -106,7 +106,7 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 			refusal = p.checkMinutes(ctx, session, tree, age)
 		}
 		if refusal == nil {
-			refusal = p.settleDoubts(ctx, session, tree)
+			refusal = p.Exclude.settleDoubts(ctx, session, tree, p.Jobs, p.IncludeVolumes)
 		}
 		if refusal != nil && p.Apply {
 			return refusal

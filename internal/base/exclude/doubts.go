@@ -16,13 +16,13 @@ import (
 const maxOtherReadings = 1000
 
 var (
-	unexpanded = regexp.MustCompile(`^(\$\w+|\$\{\w+\}|~[\w.-]*)/+(.+)`)
+	unexpanded = regexp.MustCompile(`^(\$\w+|\$\{[^}]+\}|~[\w.-]*)"?/+(.+)`)
 	// wrapped finds a pattern within typographic quotes, or a line whose comment follows without a blank.
 	wrapped = regexp.MustCompile(`^[“‘„](.+)[”’“]$|^([^#]+)#\s`)
 	// gluedFlag finds a flag that has become a part of a pattern, as when lines are joined without a blank.
 	gluedFlag = regexp.MustCompile(`--(?:exclude |[a-z-]+=|empty-dirs$)`)
-	// suffixWithComma is the form of `*,v` and `*.py,cover`.
-	suffixWithComma = regexp.MustCompile(`^\*[^,/]*,\w+$`)
+	// suffixWithComma finds the files of RCS and coverage.py, as in `*,v` and `*.py,cover`.
+	suffixWithComma = regexp.MustCompile(`^\*[^,/]*,(v|cover)$`)
 	blankInChoice   = regexp.MustCompile(`\s*([{,}])\s*`)
 )
 
@@ -161,14 +161,17 @@ func (t *Trial) Verdict() error {
 			}
 			return fmt.Errorf("the exclusion %q matches nothing, but %q would: %s; if you mean it as it stands, write `%s`, "+
 				"in single quotes for a shell",
-				d.written.Text, matching[0].Text, d.advice, escaped(literal))
+				d.written.Text, matching[0].Text, d.advice, Escaped(literal))
 		}
 	}
 	return nil
 }
 
-// escaped returns a pattern for the same entries that is in no doubt.
-func escaped(text string) string {
+// Escaped returns a pattern for the same entries that is in no doubt.
+func Escaped(text string) string {
+	if strings.Contains(text, "${") { // those braces are no choice
+		text = strings.NewReplacer("{", `\{`, "}", `\}`).Replace(text)
+	}
 	dir, name := path.Split(Bare(text))
 	escape := strings.NewReplacer(",", `\,`, ";", `\;`, "|", `\|`, ":", `\:`, " ", `\ `, "$", `\$`, "~", `\~`, `"`, `\"`, "'", `\'`,
 		"--", `-\-`)

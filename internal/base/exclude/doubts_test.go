@@ -36,6 +36,8 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 	tree := []string{"ann/envs", "ann/a.keep", "bob/photo.png", "bob/rcs,v", "v"}
 	for pattern, advice := range map[string]string{
 		"envs,*.gone":           "of its own",
+		"*.gone,envs":           "of its own",
+		"${TOP:-/x}/ann/envs":   "expanded ${TOP",
 		"envs *.keep":           "of its own",
 		"envs  # ticket 12":     "comment",
 		`"envs"`:                "quotes",
@@ -62,11 +64,11 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 			t.Errorf("%q: %v, want %q", pattern, err, advice)
 		}
 		if advice != "" && !strings.Contains(pattern, "#") {
-			if err := try(t, escaped(pattern), tree...); err != nil {
+			if err := try(t, Escaped(pattern), tree...); err != nil {
 				t.Errorf("the advice for %q: %v", pattern, err)
 			}
-			if rules, err := Parse([]string{escaped(pattern)}); err != nil || !rules.Covers(strings.ReplaceAll(pattern, "*", "x"), false) {
-				t.Errorf("%q does not match what %q does: %v", escaped(pattern), pattern, err)
+			if rules, err := Parse([]string{Escaped(pattern)}); err != nil || !rules.Covers(strings.ReplaceAll(pattern, "*", "x"), false) {
+				t.Errorf("%q does not match what %q does: %v", Escaped(pattern), pattern, err)
 			}
 		}
 	}

@@ -44,8 +44,10 @@ func Parse(patterns []string) (list List, _ error) {
 			return nil, err
 		}
 		rule := &Rule{Text: text}
-		if err := rule.Add(text); err != nil {
-			return nil, err
+		for _, pattern := range WithChoices(text) {
+			if err := rule.Add(pattern); err != nil {
+				return nil, err
+			}
 		}
 		list = append(list, rule)
 	}

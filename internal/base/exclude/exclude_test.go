@@ -103,3 +103,16 @@ func TestOnlyPatternsWithoutAMatchAreReported(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestAChoiceMayBeginOrEndWithASlash(t *testing.T) {
+	for _, pattern := range []string{"{/a,/b}", "{a/,b/}", "/{b,a/}", "{b,/a}"} {
+		l, err := Parse([]string{pattern})
+		must(t, err)
+		if !has(l, "a", true) || has(l, "c", true) {
+			t.Errorf("%q must exclude a, and not c", pattern)
+		}
+	}
+	if _, err := Parse([]string{"/s/{/a,/b}"}); err == nil {
+		t.Error("choices with an empty name are accepted")
+	}
+}

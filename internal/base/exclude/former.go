@@ -1,6 +1,7 @@
 package exclude
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
@@ -34,4 +35,24 @@ func (p formerPattern) matches(name, path string, isDir bool) bool {
 		path = name
 	}
 	return (isDir || !p.onlyDirs) && doublestar.MatchUnvalidated(p.glob, p.prefix+path)
+}
+
+var slashBesideChoice = regexp.MustCompile(`[{,]/|/[,}]`)
+
+// WithChoices returns a pattern, followed by the choices that a formerPattern would miss. A slash at either end of a
+// pattern has a meaning of its own, which {/a,/b} and {a/,b/} get only once they are expanded, as by a shell.
+func WithChoices(pattern string) []string {
+	patterns := []string{pattern}
+	if !slashBesideChoice.MatchString(pattern) || checkCost(pattern) != nil {
+		return patterns
+	}
+	bare := Bare(pattern)
+	for _, choice := range choicesOf(bare) {
+		sameEnds := strings.HasPrefix(choice, "/") == strings.HasPrefix(bare, "/") &&
+			strings.HasSuffix(choice, "/") == strings.HasSuffix(bare, "/")
+		if choice != "" && (!sameEnds || strings.Contains(choice, "//")) {
+			patterns = append(patterns, choice)
+		}
+	}
+	return patterns
 }

@@ -156,8 +156,11 @@ func splitAtWildcard(pattern string) (fixed string, rest []string) {
 }
 
 func (c *checker) fault(pattern string) string {
-	if fault := c.faultOfJoined(pattern); fault != "" || !path.IsAbs(pattern) {
+	if fault := c.faultOfJoined(pattern); fault != "" {
 		return fault
+	}
+	if !path.IsAbs(pattern) {
+		return c.faultOfChoices(pattern, slices.DeleteFunc(WithChoices(pattern), func(choice string) bool { return !path.IsAbs(choice) }))
 	}
 	fixed, rest := splitAtWildcard(pattern)
 	if choices := choicesOf(pattern); len(choices) > 1 && !c.find(path.Join(fixed, rest[0])).Exists {
