@@ -120,6 +120,10 @@ func TestCopySeesThroughMountsAndSaysWhatItOverrides(t *testing.T) {
 	refuses(t, c, []string{"lies inside it"}, "copy", "--delete", whole, scratch+"/ann")
 	sh(t, whole, "mkdir .snap/monday")
 	refuses(t, c, []string{"snapshot of a directory inside"}, "copy", "--delete", whole+"/.snap/monday/scratch/ann", scratch)
+	monday := c.Mount("--subdir", "/.snap/monday")
+	sh(t, whole, "rm -r scratch/ann")
+	refuses(t, c, []string{"snapshot of a directory inside"}, "copy", "--delete", monday+"/scratch/ann", scratch)
+	c.Must("copy", "--delete", monday+"/scratch", scratch)
 	c.Must("copy", "--delete", whole+"/.snap/monday/scratch/ann", scratch+"/ann")
 	c.Must("copy", "--delete", scratch, other)
 

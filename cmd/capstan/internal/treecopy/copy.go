@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -229,7 +230,7 @@ func (r *run) skips(xattr string) bool { return matchesAny(r.SkipXattrs, xattr) 
 
 func matchesAny(patterns []string, xattr string) bool {
 	for _, pattern := range patterns {
-		if match, _ := fnmatch.Match(pattern, xattr); match { // Run has checked the patterns
+		if match, _ := fnmatch.Match(strings.TrimSpace(pattern), xattr); match { // Run has checked the patterns
 			return true
 		}
 	}

@@ -60,7 +60,7 @@ func openRoots(c *Copy) (_ *roots, err error) {
 		return nil, fmt.Errorf("%s is not a directory", c.Destination)
 	case r.srcID.contains(r.dst), deletes && !r.inSnapshot && placeOf(r.dst).Below(placeOf(r.src)):
 		return nil, inside
-	case deletes && r.inSnapshot && placeOf(r.src).Below(placeOf(r.dst)):
+	case deletes && r.inSnapshot && livePlaceOf(r.src, r.dst).Below(placeOf(r.dst)):
 		return nil, fmt.Errorf("the source %s is the snapshot of a directory inside the destination %s, so all beside it would be deleted: "+
 			"name that directory itself as the destination", c.Source, c.Destination)
 	case !r.inSnapshot && (r.dstID.contains(r.src) || deletes && placeOf(r.src).Below(placeOf(r.dst))):
@@ -182,8 +182,9 @@ func (r *roots) overlap(d *dir) bool { return r.dstID.is(d.src) || r.srcID.is(d.
 // dirID recognises a directory, also through another mount of its cluster, which has another device number.
 type dirID struct {
 	inodeID
-	cluster string
-	birth   unix.StatxTimestamp // a Ceph cluster can have several file systems
+	cluster  string
+	snapshot string              // a mount of a snapshot shows the numbers of the live tree
+	birth    unix.StatxTimestamp // a Ceph cluster can have several file systems
 }
 
 // identify leaves out what the file system cannot tell.
@@ -192,6 +193,7 @@ func identify(n *node) dirID {
 	if cluster, found, _ := n.GetXattr("ceph.cluster_fsid"); found {
 		var st unix.Statx_t
 		id.cluster = cluster
+		id.snapshot, _, _ = n.GetXattr("ceph.snap.id")
 		if unix.Statx(n.FD, "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st) == nil {
 			id.birth = st.Btime
 		}
@@ -204,7 +206,7 @@ func (id dirID) is(n *node) bool {
 		return n.ID() == id.inodeID
 	}
 	other := identify(n)
-	return other.cluster == id.cluster && other.birth == id.birth
+	return other.cluster == id.cluster && other.snapshot == id.snapshot && other.birth == id.birth
 }
 
 // placeOf sees what contains cannot: the ancestors of a mount's root, and the live directory of a snapshot's.
@@ -214,6 +216,15 @@ func placeOf(n *node) localmount.Place {
 		return localmount.Place{}
 	}
 	return localmount.PlaceOf(dir)
+}
+
+// livePlaceOf is placeOf for a directory in a snapshot.
+func livePlaceOf(n, live *node) localmount.Place {
+	dir, err := os.Readlink(n.ProcPath())
+	if err != nil {
+		return localmount.Place{}
+	}
+	return cmp.Or(localmount.PlaceOf(dir), localmount.LivePlaceOf(dir, live.ProcPath()))
 }
 
 // contains reports whether n is the directory or lies below it. The search ends at an ancestor that the

@@ -10,19 +10,29 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+const clusterXattr = "ceph.cluster_fsid"
+
 // PathInFileSystem returns the path that --direct would take for a local directory. It returns "" unless that
 // lies on a mount which tells the path.
-func PathInFileSystem(dir string) string {
-	value := make([]byte, wire.MaxXattrValue)
-	n, err := unix.Getxattr(dir, wire.QuotaDirXattr+"0", value)
-	if err != nil {
-		return ""
-	}
-	summary, err := dirquota.Parse(string(value[:n]))
+func PathInFileSystem(dir string) string { return pathOfInode(dir, "0") }
+
+// pathOfInode asks the mount of dir for the path of any directory, by its decimal number. 0 stands for dir.
+func pathOfInode(dir, ino string) string {
+	summary, err := dirquota.Parse(xattrOf(dir, wire.QuotaDirXattr+ino))
 	if err != nil || !filepath.IsAbs(summary.Path) {
 		return ""
 	}
 	return summary.Path
+}
+
+// xattrOf returns "" if the path does not tell the value.
+func xattrOf(path, name string) string {
+	value := make([]byte, wire.MaxXattrValue)
+	n, err := unix.Getxattr(path, name, value)
+	if err != nil {
+		return ""
+	}
+	return string(value[:n])
 }
 
 // Place is where a directory lies, through whichever mount it is reached. The zero Place is unknown.
@@ -40,12 +50,30 @@ func PlaceOf(dir string) Place {
 	}
 	live, snapshot, _ := strings.Cut(dir+"/", "/"+wire.SnapDirName+"/")
 	_, below, _ := strings.Cut(snapshot, "/")
-	cluster := make([]byte, wire.MaxName)
-	n, err := unix.Getxattr(live+"/", "ceph.cluster_fsid", cluster)
-	if top := PathInFileSystem(live + "/"); err == nil && top != "" {
-		return Place{string(cluster[:n]), filepath.Join(top, below)}
+	if cluster, top := xattrOf(live+"/", clusterXattr), PathInFileSystem(live+"/"); cluster != "" && top != "" {
+		return Place{cluster, filepath.Join(top, below)}
 	}
 	return Place{}
+}
+
+// LivePlaceOf is PlaceOf for a directory of a snapshot that is mounted by itself, so that its path shows no .snap.
+// It asks the mount of a live directory for the outermost ancestor that it knows, since those below may have moved.
+func LivePlaceOf(dir, live string) Place {
+	cluster := xattrOf(dir, clusterXattr)
+	if cluster == "" || cluster != xattrOf(live, clusterXattr) {
+		return Place{}
+	}
+	var place Place
+	for at := dir; at != "/"; at = filepath.Dir(at) {
+		ino := xattrOf(at, "ceph.snap.ino")
+		if ino == "" {
+			break
+		}
+		if top := pathOfInode(live, ino); top != "" {
+			place = Place{cluster, filepath.Join(top, strings.TrimPrefix(dir, at))}
+		}
+	}
+	return place
 }
 
 // Below reports whether p lies below another place, and is not that place itself.
