@@ -139,6 +139,9 @@ func describeLosses(b *strings.Builder, prefix string, s snapsync.Status) {
 	for _, path := range s.Deleted {
 		printable.Writef(b, "%sdeleted %s, because the target has too many snapshots of undone changes\n", prefix, path)
 	}
+	for _, path := range s.DeletedCopies {
+		printable.Writef(b, "%sdeleted %s, because the source no longer has that snapshot\n", prefix, path)
+	}
 	if s.UndoneChanges > 0 {
 		printable.Writef(b, "%sundid %d changes in the target; they are kept in %s\n", prefix, s.UndoneChanges, s.UndoneIn)
 	} else if s.UndoneIn != "" {

@@ -18,7 +18,7 @@ import (
 )
 
 // carrySnapshots gives the target the source's own snapshots before next, and deletes its copies of
-// those that are gone.
+// those that are gone. The copies from another source stay.
 func (r *round) carrySnapshots(next Snapshot) error {
 	sources, sourceErr := r.source.list(func(name string) bool { return !inHistory(name) })
 	targets, targetErr := r.target.list(func(string) bool { return true })
@@ -34,16 +34,20 @@ func (r *round) carrySnapshots(next Snapshot) error {
 		if inHistory(s.Name) {
 			continue
 		}
-		taken, err := r.target.noteOf(s, carriedNote)
-		if err == nil && taken != "" && taken != wanted[s.Name] {
-			err = r.target.remove(s)
-		} else {
-			delete(wanted, s.Name)
-			room--
-		}
-		if err != nil {
+		taken, takenErr := r.target.noteOf(s, carriedNote)
+		carrier, carrierErr := r.target.noteOf(s, carrierNote)
+		if err := cmp.Or(takenErr, carrierErr); err != nil {
 			return err
 		}
+		if taken == "" || taken == wanted[s.Name] || cmp.Or(carrier, r.pair) != r.pair {
+			delete(wanted, s.Name)
+			room--
+			continue
+		}
+		if err := r.target.remove(s); err != nil {
+			return err
+		}
+		r.status.DeletedCopies = append(r.status.DeletedCopies, s.Path)
 	}
 	for _, s := range sources {
 		switch {
@@ -71,14 +75,22 @@ func (r *round) carry(s Snapshot, taken string) error {
 	if err := r.noteLacks(); err != nil {
 		return err
 	}
-	if err := writeNote(r.target.node, carriedNote, taken); err != nil {
+	if err := r.target.noteCarried(taken, r.pair); err != nil {
 		return err
 	}
 	_, err := r.target.take(s.Name)
 	if err == nil {
 		r.status.Carried++
 	}
-	return errors.Join(err, writeNote(r.target.node, carriedNote, ""))
+	return errors.Join(err, r.target.noteCarried("", ""))
+}
+
+// noteCarried marks the next snapshot as a copy, or with empty values as none.
+func (d *liveDir) noteCarried(taken, pair string) error {
+	if err := writeNote(d.node, carrierNote, pair); err != nil {
+		return err
+	}
+	return writeNote(d.node, carriedNote, taken)
 }
 
 // carrySchedules gives the target those of the source, paused. Snapshots during a round would show no

@@ -105,6 +105,7 @@ const (
 	notePrefix  = "capstan.mirror."
 	lacksNote   = "lacks"   // where the target differs from the source, as treecopy.PathSet encodes it
 	carriedNote = "carried" // the snapshot is a copy of the source's that was taken at this time
+	carrierNote = "carrier" // the pair that has made that copy; absent before version 0.7.0
 	keepNote    = "keep"    // the number of rounds that the target retains
 	maxLacks    = 48 << 10
 )

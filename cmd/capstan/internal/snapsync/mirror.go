@@ -55,6 +55,8 @@ type Status struct {
 	Undone
 	Carried int      `json:"carried_snapshots,omitempty"`
 	Deleted []string `json:"deleted_snapshots,omitempty"` // of undone changes, to make room
+	// DeletedCopies are the target's copies of snapshots that the source no longer has.
+	DeletedCopies []string `json:"deleted_copies,omitempty"`
 }
 
 // Undone is what a command has taken back at the target.

@@ -333,8 +333,16 @@ func TestMirrorCarriesSnapshotsOnRequest(t *testing.T) {
 	treetest.Same(t, m.Source, m.Target)
 
 	treetest.Must(t, os.Remove(monday))
-	mustRound(t, m)
+	if s := mustRound(t, m); len(s.DeletedCopies) != 1 {
+		t.Errorf("the round names the deleted copies %q, want monday", s.DeletedCopies)
+	}
 	expectSnapshots(t, m.Target, "own", "tuesday", "mirror-", "mirror-")
+
+	m.Source = newTree(t, later)
+	m.Overwrite = true
+	mustRound(t, m)
+	mustRound(t, m)
+	clustertest.Expect(t, m.Target+"/.snap/tuesday", files{"changed": "tuesday", "added/file": "3", "renamed/file": "2"})
 }
 
 func TestMirrorFollowsRandomChanges(t *testing.T) {

@@ -84,5 +84,5 @@ func (c Copier) goLive(target *liveDir, round mirrorname.Name) (resumed int, _ e
 	if failures > 0 {
 		err = fmt.Errorf("%d schedules stay paused: run it again", failures)
 	}
-	return resumed, errors.Join(err, writeNote(target.node, lacksNote, ""), writeNote(target.node, carriedNote, ""))
+	return resumed, errors.Join(err, writeNote(target.node, lacksNote, ""), target.noteCarried("", ""))
 }

@@ -199,7 +199,7 @@ func (r *round) finish(next Snapshot) error {
 	if err := r.ctx.Err(); err != nil {
 		return err
 	}
-	if err := writeNote(r.target.node, carriedNote, ""); err != nil {
+	if err := r.target.noteCarried("", ""); err != nil {
 		return err
 	}
 	if err := r.noteLacks(); err != nil {
