@@ -38,16 +38,20 @@ func (s *script) nextMaker(i int) int {
 	return slices.IndexFunc(s.calls[i:], func(c scriptCall) bool { return c.makes == s.names[i][0] })
 }
 
-// keptBefore returns how many calls a return keeps if one conflicts. The deletion of an older file counts as a
-// conflict if that would cost the new version.
+// keptBefore returns how many calls a return keeps if one conflicts. The deletion of an older file, or of its new
+// version, counts as a conflict if that would cost the next version, or if the next version is still open.
 func (s *script) keptBefore(conflict int, older map[*file]bool) int {
-	for i := conflict - 1; i >= 0; i-- {
+	guarded := maps.Clone(older)
+	for i, call := range s.calls[:conflict] {
 		next := s.nextMaker(i)
-		if !s.calls[i].deletes || !older[s.calls[i].file] || next < 0 {
+		if !call.deletes || !guarded[call.file] || next < 0 {
 			continue
 		}
-		addsTo := func(c scriptCall) bool { return c.writes && c.file == s.calls[i+next].file }
-		if i+next >= conflict || slices.ContainsFunc(s.calls[conflict:], addsTo) {
+		heir := s.calls[i+next].file
+		guarded[heir] = true
+		addsTo := func(c scriptCall) bool { return c.writes && c.file == heir }
+		isOpen := conflict < len(s.calls) && !slices.ContainsFunc(s.calls, func(c scriptCall) bool { return c.deletes && c.file == heir })
+		if i+next >= conflict || slices.ContainsFunc(s.calls[conflict:], addsTo) || isOpen {
 			return s.keptBefore(i, older)
 		}
 	}

@@ -57,8 +57,12 @@ func (r *reclaim) replay(o *op.Op) {
 	var due []*strandedFile
 	births := r.births()
 	last, moves := newLastDeletions(steps, births), r.newMoves(births)
-	rewritten := findRewrites(steps)
-	r.foreseeConflicts(o, steps, births, rewritten)
+	rewritten := r.findRewrites(steps, last)
+	withholds := func(ch *strandedChange) bool { return r.mustWithhold(ch, births) || r.isRescued(o, moves, ch) }
+	if len(rewritten) > 0 {
+		r.foreseeConflicts(o, steps, births)
+		r.rehearse(steps, withholds, rewritten)
+	}
 	for _, s := range steps {
 		// Data goes back in parallel, and at the latest before a request that could destroy its source.
 		if s.change != nil && !delegation.MakesInode(s.change.call.Req.Op) {
@@ -75,9 +79,9 @@ func (r *reclaim) replay(o *op.Op) {
 		switch {
 		case s.change != nil && r.isCut(s.by, s.at):
 			r.loseChange(s.change)
-		case s.change != nil && (r.mustWithhold(s.change, births) || r.isRescued(o, moves, s.change)):
+		case s.change != nil && withholds(s.change):
 			r.withhold(s.change)
-		case s.change != nil && s.change.destroysOlderFile(births) && r.losesNewVersion(s.change, rewritten):
+		case s.change != nil && r.losesNewVersion(s.change, rewritten):
 			r.withhold(s.change)
 			r.cut(s.by, s.at)
 		case s.change != nil && r.postponeDeletion(o, last, s):

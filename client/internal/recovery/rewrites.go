@@ -8,50 +8,71 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// A program may delete or truncate a file, and then write its new version. That removal cannot wait for the end of
-// the replay, so it is withheld if the new version is known to be lost.
+// A program may delete, truncate or replace a file, and then write its new version. That removal cannot wait for the
+// end of the replay, so it is withheld if the new version is known to be lost.
 
-// rewrites has, for each deletion of a file, the next change that uses its name.
-type rewrites map[*strandedChange]*strandedChange
+// A rewrite is what follows such a removal. Its zero value stands for a deletion whose directory is made anew.
+type rewrite struct {
+	maker *strandedChange // gives the name to the new version; after a truncation it is the truncation itself
+	file  wire.Ino
+	open  bool // the file is open for writing, so more may be on its way
+}
 
-func findRewrites(steps []step) rewrites {
+// rewrites has the removals that destroy an older file, or the new version of one, and that later changes need.
+type rewrites map[*strandedChange]rewrite
+
+func (r *reclaim) findRewrites(steps []step, last *lastDeletions) rewrites {
 	found, deleted := rewrites{}, map[entryName]*strandedChange{}
+	heirs := map[wire.Ino]bool{} // new versions, which are the only ones from then on
+	add := func(removal, maker *strandedChange) {
+		file := maker.subject()
+		in := r.Inodes.Get(file)
+		found[removal] = rewrite{maker: maker, file: file, open: in != nil && in.Use.Opens().Write > 0}
+		heirs[file] = true
+	}
 	for _, s := range steps {
-		if s.change == nil {
+		ch := s.change
+		if ch == nil {
 			continue
 		}
-		req := s.change.call.Req
-		name := entryName{req.Ino, req.Name}
-		switch {
-		case req.Op == wire.OpUnlink:
-			deleted[name] = s.change
-			continue
-		case req.Op == wire.OpRename:
-			name = entryName{req.NewDir, req.NewName}
-		case req.Op != wire.OpLink && !delegation.MakesInode(req.Op):
-			continue
-		}
-		if deletion := deleted[name]; deletion != nil {
-			found[deletion] = s.change
-			delete(deleted, name)
+		req, names := ch.call.Req, ch.names()
+		switch destroys := ch.destroysOlderFile(last.births) || ch.call.Removes() && heirs[ch.victim()]; {
+		case req.Op == wire.OpUnlink && destroys && !last.optional[req]:
+			found[ch] = rewrite{}
+			deleted[names[0]] = ch
+		case delegation.Deletes(req.Op):
+		case len(names) > 0 && deleted[names[len(names)-1]] != nil:
+			add(deleted[names[len(names)-1]], ch)
+			delete(deleted, names[len(names)-1])
+		case destroys:
+			add(ch, ch)
 		}
 	}
 	return found
 }
 
-// losesNewVersion reports whether what takes the place of a file after a removal will not be restored whole.
-func (r *reclaim) losesNewVersion(removal *strandedChange, all rewrites) bool {
-	_, at := removal.call.Author()
-	f := r.files[r.Inodes.Get(removal.victim())]
-	if !removal.resizes() {
-		next := all[removal]
-		if next == nil {
-			return false
-		}
-		if r.isCut(next.call.Author()) {
-			return true
-		}
-		f = r.files[next.inodes[2]]
+// subject returns the inode that a change makes, moves, links or truncates.
+func (ch *strandedChange) subject() wire.Ino {
+	switch req := ch.call.Req; {
+	case req.Op == wire.OpSetattr:
+		return req.Ino
+	case req.Op == wire.OpLink:
+		return req.Other
+	default:
+		return req.GivenIno
 	}
-	return f != nil && slices.ContainsFunc(f.runs, func(run author.Run) bool { return run.At > at && r.covers(run) })
+}
+
+// losesNewVersion reports whether what takes the place of a file after a removal may not be restored whole.
+func (r *reclaim) losesNewVersion(removal *strandedChange, all rewrites) bool {
+	w, found := all[removal]
+	if !found || w.maker == nil {
+		return found && r.firstLoss != 0
+	}
+	by, at := w.maker.call.Author()
+	if w.open {
+		at = author.Last
+	}
+	f := r.files[r.Inodes.Get(w.file)]
+	return r.isCut(by, at) || f != nil && (f.lost || slices.ContainsFunc(f.runs, r.covers))
 }

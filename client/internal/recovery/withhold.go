@@ -23,11 +23,15 @@ var errWithheld = fmt.Errorf("%w: an earlier change is lost, so the older file w
 func (r *reclaim) births() map[wire.Ino]*strandedChange {
 	births := map[wire.Ino]*strandedChange{}
 	for _, ch := range r.changes {
-		if req := ch.call.Req; ch.acknowledged && (delegation.MakesInode(req.Op) || req.Op == wire.OpTmpfile) {
-			births[req.GivenIno] = ch
+		if ch.acknowledged && ch.makesInode() {
+			births[ch.call.Req.GivenIno] = ch
 		}
 	}
 	return births
+}
+
+func (ch *strandedChange) makesInode() bool {
+	return delegation.MakesInode(ch.call.Req.Op) || ch.call.Req.Op == wire.OpTmpfile
 }
 
 // victim returns the file that a removal destroys, or 0 if that is not known.
