@@ -71,7 +71,8 @@ func mountAsFstabSays(t *testing.T, on, keysFrom *harness.Node) {
 // nothing but the keys of its mounts.
 func typeOnTheNode(t *testing.T, admin, login *harness.Node) {
 	admin.Must(`cd mnt/home && mkdir alice/thesis alice/runs && echo draft | tee alice/thesis/intro.tex >alice/thesis/results.tex &&
-		truncate -s 6G alice/runs/core && chown -R 2001:2001 alice && mkdir .snap/monday && capstan quota set . --default-user --bytes 10GiB --soft-bytes 0 --files 0`)
+		truncate -s 6G alice/runs/core && chown -R 2001:2001 alice && mkdir .snap/monday &&
+		capstan quota set . --default-user --bytes 10GiB --soft-bytes 0 --files 0 && capstan sync .`)
 	asAlice := fmt.Sprintf("cd home && setpriv --reuid 2001 --regid 2001 --clear-groups env -C alice PATH=%s:$PATH ",
 		filepath.Dir(programForUsers(t)))
 	steps := guidePage(t, "users.md").Session()
