@@ -55,7 +55,7 @@ func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	if changes.Losses || m.UsesCompression() {
 		level = wire.Level4
 	}
-	if slices.ContainsFunc(changes.PGs, func(pg wire.PGID) bool { return m.PGs[pg].Former != nil }) || m.mentionsRefusal() || changes.Eras {
+	if slices.ContainsFunc(changes.PGs, func(pg wire.PGID) bool { return m.PGs[pg].needsLevel7() }) || m.mentionsRefusal() || changes.Eras {
 		level = wire.Level7
 	}
 	return m.EncodeChanges(changes, level)

@@ -67,10 +67,13 @@ func (m *OSDMap) AwaitingPGs() map[wire.OSDID]int {
 	return counts
 }
 
+func (c PGConfig) needsLevel7() bool { return c.Former != nil || c.Rewound != 0 }
+
 // configFor returns what a peer of the given level can read of a configuration.
 func configFor(c PGConfig, level wire.Level) PGConfig {
 	if level < wire.Level7 {
 		c.Former = nil
+		c.Rewound = 0
 	}
 	return c
 }
@@ -79,7 +82,7 @@ func configFor(c PGConfig, level wire.Level) PGConfig {
 func withoutFormer(pgs map[wire.PGID]PGConfig) map[wire.PGID]PGConfig {
 	known, copied := pgs, false
 	for pg, c := range pgs {
-		if c.Former == nil {
+		if !c.needsLevel7() {
 			continue
 		}
 		if !copied {

@@ -87,6 +87,9 @@ type PGConfig struct {
 
 	// Former lists the members that have left, the latest last. It is nil in a healthy PG.
 	Former []Former `wire:"optional,7" json:",omitempty"`
+	// Rewound is the last interval in which the PG went on without a copy that was then given up unseen.
+	// Only pools with shards record it. See OSDMap.LastRewind.
+	Rewound uint64 `wire:"optional,7" json:",omitempty"`
 }
 
 // BlockEntry says since when and why an instance is fenced (rules M6, I6).

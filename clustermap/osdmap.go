@@ -220,5 +220,5 @@ func (c *PGConfig) PrimaryMember() (Member, bool) {
 // Equal compares two configurations.
 func (c *PGConfig) Equal(d PGConfig) bool {
 	return c.Interval == d.Interval && c.Primary == d.Primary && slices.Equal(c.InSync, d.InSync) && slices.Equal(c.Learners, d.Learners) &&
-		slices.Equal(c.Former, d.Former)
+		slices.Equal(c.Former, d.Former) && c.Rewound == d.Rewound
 }

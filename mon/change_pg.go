@@ -23,6 +23,9 @@ func (e *edit) succeed(pg wire.PGID, old clustermap.PGConfig, inSync, learners [
 	next := nextConfig(m, pg, old, inSync, learners)
 	if e.old.keepsFormer() {
 		next.Former = nextFormer(m, pg, old, inSync)
+		if m.Pools[pg.Pool].Coding.Used() {
+			next.Rewound = m.RewoundIn(old)
+		}
 	}
 	m.SetPG(pg, next)
 }

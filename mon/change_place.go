@@ -113,6 +113,7 @@ func (c *OSDRemove) apply(e *edit) error {
 	m.Crush.Exceptions = slices.DeleteFunc(m.Crush.Exceptions, func(ex crush.Exception) bool { // WithoutDevice has copied them
 		return ex.From == int32(c.ID) || ex.To == int32(c.ID)
 	})
+	e.rewind(func(cfg clustermap.PGConfig) bool { return e.old.OSD.Awaits(cfg, c.ID) })
 	return nil
 }
 

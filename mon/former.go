@@ -32,6 +32,18 @@ func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inS
 	return next[max(len(next)-clustermap.MaxFormer, 0):]
 }
 
+// rewind has the primaries of some PGs check all their shards (EC11). The new interval also voids the reports
+// that they have sent so far.
+func (e *edit) rewind(concerned func(clustermap.PGConfig) bool) {
+	m := e.old.OSD
+	for _, pg := range m.PGIDs() {
+		if cfg := m.PGs[pg]; m.Pools[pg.Pool].Coding.Used() && concerned(cfg) {
+			cfg.Rewound = cfg.Interval + 1
+			e.succeed(pg, cfg, cfg.InSync, cfg.Learners)
+		}
+	}
+}
+
 // concernsFormer reports whether a proposal marks its PG as unconfirmed, or reports a comparison.
 func (c *PGCAS) concernsFormer() bool { return c.Alone != nil || len(c.Compared) > 0 }
 

@@ -118,3 +118,54 @@ func TestARefusalCountsOnlyIfTheMapLacksWhatTheOSDHasSeen(t *testing.T) {
 		t.Error("the refusal outlasts the disk")
 	}
 }
+
+// codeData gives the PG's pool the profile 2+1.
+func (w *world) codeData() {
+	m := w.s.OSD.Clone()
+	pool := m.Pools[pg0.Pool]
+	pool.Coding = clustermap.Coding{K: 2, M: 1}
+	m.Pools[pg0.Pool] = pool
+	w.s.OSD = m
+}
+
+func TestAPGIsRewoundWhenACopyIsGivenUpUnseen(t *testing.T) {
+	boot := func(w *world, id, store int) {
+		c := bootOf(id, store, 2)
+		c.Level = wire.Level7
+		w.do(c)
+	}
+	for name, giveUp := range map[string]func(*world){
+		"removed": func(w *world) {
+			w.s.OSD = w.s.OSD.Clone()
+			for pg := range w.s.OSD.PGs { // the other PGs have let it go too
+				w.s.OSD.PGs[pg] = w.cfg()
+			}
+			w.do(&OSDRemove{ID: 2})
+		},
+		"replaced": func(w *world) { boot(w, 2, 2) },
+		"readmitted": func(w *world) {
+			w.do(&NoteOSD{OSDNote: wire.OSDNote{ID: 2, Refuses: &wire.SeenInMap{Epoch: 500, MadeBy: 7}}})
+			w.do(&osdReadmit{ID: 2})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := lastMember(t, &Finalize{Level7: true})
+			w.codeData()
+			w.do(w.markAlone(wire.Version{Interval: 1, N: 7}))
+			w.down(2)
+			w.do(w.cas(0, func(c *wire.PGCAS) { c.Compared = []wire.Member{mb(1, 1)} }))
+			if r := w.s.OSD.LastRewind(pg0); r.Interval != 0 {
+				t.Fatalf("a comparison has rewound the PG: %+v", r)
+			}
+			giveUp(w)
+			first := w.s.OSD.LastRewind(pg0)
+			boot(w, 0, 1)
+			if r := w.s.OSD.LastRewind(pg0); first.Interval == 0 || r != first || w.cfg().Rewound != r.Interval {
+				t.Errorf("the rewind is %+v, and in the next interval %+v", first, r)
+			}
+			if old, err := clustermap.DecodeOSDMap(w.s.OSD.EncodeFor(wire.Level6)); err != nil || old.PGs[pg0].Rewound != 0 {
+				t.Errorf("a peer of 0.6.0 gets the mark: %v", err)
+			}
+		})
+	}
+}

@@ -3,6 +3,7 @@ package mon
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,5 +26,6 @@ func (c *osdReadmit) apply(e *edit) error {
 	}
 	o.RefusesMap = false
 	e.osdMap().OSDs[c.ID] = o
+	e.rewind(func(clustermap.PGConfig) bool { return true }) // its history may have been ahead in any PG
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -152,4 +153,82 @@ func TestADirectWriteDoesNotOutliveTheProcessOfAHolder(t *testing.T) {
 	w.stuck[1] = false
 	w.run(10)
 	w.wantDirect(0, 1, 0)
+}
+
+// rewinds are the ways in which a map says that the PG has gone on from a copy that may be older.
+var rewinds = map[string]func(*clustermap.OSDMap, *clustermap.PGConfig){
+	"revived": func(m *clustermap.OSDMap, _ *clustermap.PGConfig) {
+		m.AddLoss(testPG)
+		m.Losses[0].Closed = false
+	},
+	"marked": func(_ *clustermap.OSDMap, cfg *clustermap.PGConfig) { cfg.Rewound = cfg.Interval },
+	"the awaited store is gone": func(_ *clustermap.OSDMap, cfg *clustermap.PGConfig) {
+		cfg.Former = []clustermap.Former{{Member: clustermap.Member{ID: 7}, Since: cfg.Interval}}
+	},
+}
+
+// rewind tells all OSDs of one. It lets no time pass.
+func (w *trio) rewind(change func(*clustermap.OSDMap, *clustermap.PGConfig)) {
+	m := w.osds[0].env.Map.Clone()
+	m.Epoch++
+	cfg := m.PGs[testPG]
+	change(m, &cfg)
+	m.PGs[testPG] = cfg
+	for _, each := range w.osds {
+		each.Step(&Event{Kind: EvMap, Now: w.now, Map: m})
+	}
+}
+
+// freeOldestShard removes a shard that no sample asks for, as a newer copy of the PG would have done.
+func (w *trio) freeOldestShard(holder int) {
+	oldest := w.stores[holder].ListObjects(shards.PG(1), "", 1)[0].Name
+	w.stores[holder].Submit(&Txn{PG: shards.PG(1), Objs: []ObjTxn{{Name: oldest, Remove: true}}}, func(error) {})
+}
+
+// firstCompleteReport runs until the primary has one.
+func (w *trio) firstCompleteReport() *wire.CodingStat {
+	w.t.Helper()
+	for range 200 {
+		if s := w.coding(); s.Counted {
+			return s
+		}
+		w.run(1)
+	}
+	w.t.Fatalf("the audit does not end: %+v", w.coding())
+	return nil
+}
+
+func TestARewoundPGFindsItsFreedShardsAlsoAfterARestart(t *testing.T) {
+	for name, change := range rewinds {
+		t.Run(name, func(t *testing.T) {
+			w := newCompressingTrio(t, 2)
+			w.writeCoded(1, 30)
+			w.freeOldestShard(1)
+			w.freeOldestShard(2)
+			w.rewind(change)
+			if s := w.firstCompleteReport(); s.Lost != 1 {
+				t.Fatalf("the primary reports %+v", s)
+			}
+			w.reboot(0, w.stores[0].Image())
+			if s := w.firstCompleteReport(); s.Lost != 1 {
+				t.Errorf("after a restart, the primary reports %+v", s)
+			}
+		})
+	}
+}
+
+func TestARewindCostsOneCheckOfAllShards(t *testing.T) {
+	w := newCompressingTrio(t, 2)
+	w.writeCoded(1, 30)
+	w.freeOldestShard(2)
+	w.rewind(rewinds["revived"])
+	w.wantRebuilt(30)
+	w.run(5)
+
+	probes := w.countProbes()
+	w.reboot(0, w.stores[0].Image())
+	w.wantRebuilt(30)
+	if *probes > 5 { // four of the first series, and the rebuilt shard
+		t.Errorf("after the next restart, osd.2 was asked for %d shards", *probes)
+	}
 }

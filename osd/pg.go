@@ -135,6 +135,7 @@ func (o *OSD) load(id wire.PGID) error {
 	}
 	p.repairs.Load(meta(repair.ListKey))
 	p.scrubs.Load(meta(scrub.RecordKey))
+	p.coder.Load(meta(coder.CheckedKey))
 	return nil
 }
 

@@ -3,13 +3,15 @@ package coder
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // Shards are in no log, so a holder that restarts on an older disk does not know what it lacks. The
 // primary therefore audits each process of a holder once (EC10). It first asks for the holder's newest
-// shards (witnesses.go). If one is missing, or the holder's store was salvaged, it asks for all.
+// shards (witnesses.go). If one is missing, or the holder's store was salvaged, it asks for all. It also
+// asks for all if its own block maps may be the older side (rewind.go).
 
 const (
 	// probesAtOnce limits the requests of one round. A holder serves the primaries of many PGs.
@@ -24,6 +26,7 @@ const (
 	unsampled standing = iota // the PG's report is incomplete
 	silent                    // it has not answered for the sample, so its shards count as missing
 	lacking                   // its shards count as missing until each has been asked for
+	unchecked                 // the PG was rewound, and its report is incomplete until each has been asked for
 	audited                   // the damage list has those that are missing
 )
 
@@ -40,6 +43,7 @@ type auditee struct {
 type audit struct {
 	auditees     []*auditee // at most one for each OSD
 	sample, full auditRound
+	rewind       clustermap.Rewind // the last one before these audits began
 }
 
 // auditRound is one walk over the PG, for the holders that were due when it began.
@@ -77,6 +81,9 @@ func (c *Coder) auditeeOf(holder wire.Member) *auditee {
 		return (*all)[i]
 	}
 	a := &auditee{holder: holder, instance: c.env.Map.OSDs[holder.ID].Instance}
+	if c.rewound() {
+		a.standing = unchecked
+	}
 	*all = append(slices.DeleteFunc(*all, func(old *auditee) bool { return old.holder.ID == holder.ID }), a)
 	return a
 }
@@ -96,9 +103,10 @@ func (c *Coder) auditees() (list []*auditee) {
 	return list
 }
 
-// counted reports whether the census has ended, and all holders that are up have been sampled.
+// counted reports whether the census has ended, and all holders that are up have been sampled or checked.
 func (c *Coder) counted() bool {
-	return !c.census.listing && !slices.ContainsFunc(c.auditees(), func(a *auditee) bool { return a.standing == unsampled })
+	unknown := func(a *auditee) bool { return a.standing == unsampled || a.standing == unchecked }
+	return !c.census.listing && !slices.ContainsFunc(c.auditees(), unknown)
 }
 
 // doubted reports whether the shards on a holder that is up count as missing in the PG's report.
@@ -120,7 +128,8 @@ func (c *Coder) auditTick() {
 		}
 	}
 	c.beginRound(&c.audit.sample, holders, unsampled, silent)
-	c.beginRound(&c.audit.full, holders, lacking)
+	c.beginRound(&c.audit.full, holders, lacking, unchecked)
+	c.endRewind()
 	for _, a := range holders {
 		if a.salvaged && a.standing == audited && !c.hasDamageOn(a.holder) {
 			a.salvaged = false // if the message is lost, the next primary asks for all shards again
@@ -189,7 +198,7 @@ func (c *Coder) auditObject(r *auditRound, name string, m *blockmap.Map, full bo
 	}
 	for _, shard := range m.Shards {
 		i := slices.IndexFunc(r.subjects, func(s *subject) bool { return s.holder == shard.Holder })
-		if i < 0 || c.inPresentSeries(shard.ID) {
+		if i < 0 || c.inPresentSeries(shard.ID) && !c.rewound() {
 			continue
 		}
 		p := probe{name: name, shard: shard, bytes: m.ShardBytes(), subject: r.subjects[i]}
@@ -244,8 +253,11 @@ func (c *Coder) conclude(s *subject, full bool) {
 	switch {
 	case !full && (s.missed || s.salvaged):
 		s.standing, s.pause = lacking, backoff{}
+	case s.failed && full:
+		s.standing = lacking
+		s.pause.fail(c.env.Now, maxAuditPauseNs)
 	case s.failed:
-		s.standing = max(s.standing, silent)
+		s.standing = silent
 		s.pause.fail(c.env.Now, maxAuditPauseNs)
 	case s.witnesses.allSeen(): // otherwise some were deleted meanwhile, and the next round chooses others
 		s.standing = audited

@@ -7,8 +7,8 @@
 //	tally ───▶ walks ────┼──▶ one task at ──▶ ─┼─ decode: gather, log the blocks
 //	reads ───▶ damage ───┘    a time           └─ move:   gather, put some shards, read them back, log the map
 //
-// Its only durable state is the block maps of the objects, and their marks of attempts to compress.
-// Start at work.go.
+// Its only durable state is the block maps of the objects, their marks of attempts to compress, and the
+// record of rewind.go. Start at work.go.
 package coder
 
 import (
@@ -62,6 +62,7 @@ type Coder struct {
 	fullHolder                wire.OSDID // that has refused such work last
 
 	instances map[wire.OSDID]wire.Instance // of the holders of the present series (witnesses.go)
+	checked   clustermap.Rewind            // as stored under CheckedKey (rewind.go)
 
 	epoch   wire.Epoch   // for which wanted was computed
 	wanted  []wire.OSDID // the PG's holders
@@ -136,6 +137,7 @@ func (c *Coder) refresh() bool {
 	}
 	c.epoch, c.wanted = m.Epoch, m.Holders(c.Set.PG)
 	c.noteRestarts()
+	c.noteRewind()
 	if b := (basis{pool.Coding, pool.Size, pool.PGNum}); b != c.basis {
 		if b.pgNum != c.basis.pgNum {
 			c.damage = slices.DeleteFunc(c.damage, func(d *damage) bool { return !c.owns(d.name) })

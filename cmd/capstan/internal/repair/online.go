@@ -68,6 +68,9 @@ func AcceptDamage(ctx context.Context, e *connect.Env, paths []string, prog walk
 	if err := s.refuseIfClosed(); err != nil {
 		return nil, err
 	}
+	if err := s.awaitShardChecks(ctx); err != nil {
+		return nil, err
+	}
 	done, err := walk.AcceptDamage(ctx, s, p, paths, prog)
 	if err != nil {
 		return done, explainJournal(err)

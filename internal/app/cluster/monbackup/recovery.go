@@ -124,8 +124,12 @@ func (r *Recovery) State(without []string) (mon.State, error) {
 	s.OSD.Epoch += epochGap // the last era goes on, so whoever has another leader's map is fenced
 	s.FS.Epoch += epochGap
 	s.Mon.Epoch += epochGap
+	readmits := slices.ContainsFunc(s.OSD.OSDIDs(), func(id wire.OSDID) bool { return s.OSD.OSDs[id].Readmitted() })
 	for id, pg := range s.OSD.PGs {
 		pg.Interval += epochGap
+		if readmits && s.OSD.Pools[id.Pool].Coding.Used() {
+			pg.Rewound = pg.Interval
+		}
 		s.OSD.PGs[id] = pg
 	}
 	return s, nil
