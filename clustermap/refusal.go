@@ -29,6 +29,11 @@ func (m *OSDMap) Refusers() (ids []wire.OSDID) {
 // the OSD has not booted since.
 func (o OSD) Readmitted() bool { return !o.RefusesMap && o.RefusedAt != 0 }
 
+// ReadmittedOSDs lists the OSDs for which Readmitted holds.
+func (m *OSDMap) ReadmittedOSDs() []wire.OSDID {
+	return slices.DeleteFunc(m.OSDIDs(), func(id wire.OSDID) bool { return !m.OSDs[id].Readmitted() })
+}
+
 // ReadmittedFrom reports whether the history that was given up is the one that ends with seen.
 func (o OSD) ReadmittedFrom(seen wire.SeenInMap) bool {
 	return o.Readmitted() && o.RefusedAt == seen.Epoch && o.RefusedUnder == seen.MadeBy

@@ -93,10 +93,7 @@ var verbs = []verb{
 		o, err := l.osd(a[0])
 		return &OSDRemove{ID: o.ID}, err
 	}},
-	{"osd readmit", "ID", 1, 1, func(l *Leader, a []string) (Change, error) {
-		o, err := l.osd(a[0])
-		return &osdReadmit{ID: o.ID}, err
-	}},
+	{"osd readmit", "ID [force]", 1, 2, (*Leader).readmission},
 	{"osd crush move", "ID zone=Z|rack=R|host=H …", 2, 4, func(l *Leader, a []string) (Change, error) {
 		o, err := l.osd(a[0])
 		err = cmp.Or(err, checkRepeats(a[1:]))

@@ -87,5 +87,6 @@ All monitors must be stopped. See docs/guides/backup.md.`,
 	cmd.Flags().StringVar(&o.Name, "name", "", "monitor name (default: NAME of a directory mon.NAME, or a)")
 	cmd.Flags().StringSliceVar(&o.Maps, "maps", nil, "`list` of maps files of OSDs that cannot be asked")
 	cmd.Flags().StringSliceVar(&o.Without, "without", nil, "`list` of OSDs whose maps may be missing")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "readmit more holders of shards than a pool can spare")
 	return cmd
 }

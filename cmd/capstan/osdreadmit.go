@@ -10,7 +10,7 @@ import (
 // osdReadmitCmd chooses the monitors' history for an OSD that has refused it.
 func osdReadmitCmd() *cobra.Command {
 	var f confFlags
-	var yes bool
+	var yes, force bool
 	cmd := &cobra.Command{Use: "readmit ID", Short: "Take back an OSD that has refused the map", Args: cobra.ExactArgs(1),
 		Long: `For an OSD that has run under a monitor from an old image. The writes that were made under that
 monitor are lost. The OSD keeps its shards, and its replicas are refilled from the other OSDs.
@@ -24,7 +24,11 @@ If the present monitors are the ones that have gone back, use "capstan mon resto
 			if err != nil {
 				return err
 			}
-			if _, err := env.MonCommand(cmd.Context(), "osd", "readmit", args[0]); err != nil {
+			words := []string{"osd", "readmit", args[0]}
+			if force {
+				words = append(words, "force")
+			}
+			if _, err := env.MonCommand(cmd.Context(), words...); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "osd.%s joins at its next start, which its server makes by itself; "+
@@ -33,5 +37,6 @@ If the present monitors are the ones that have gone back, use "capstan mon resto
 		}}
 	f.add(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "give up the writes of the OSD's history")
+	cmd.Flags().BoolVar(&force, "force", false, "readmit more holders of shards than a pool can spare")
 	return cmd
 }

@@ -30,6 +30,7 @@ type RestoreOptions struct {
 	Data    string   // its data directory, which must be empty
 	Maps    []string // copies of the maps of OSDs on other hosts, or directories that hold them
 	Without []string // OSDs whose copies may be missing
+	Force   bool     // readmit more holders of shards than a pool can spare
 }
 
 // RestoreMonitor fills a monitor's data directory from a backup and the OSDs' maps. It returns the
@@ -52,6 +53,9 @@ func RestoreMonitor(ctx context.Context, e *connect.Env, o RestoreOptions) (stat
 		return state, nil, err
 	}
 	if state, err = r.State(o.Without); err != nil {
+		return state, nil, err
+	}
+	if err := r.CheckShards(state.OSD); err != nil && !o.Force {
 		return state, nil, err
 	}
 	if state.Keys != nil {

@@ -51,7 +51,8 @@ func refusalWarning(id wire.OSDID, note mon.OSDNote) Warning {
 	do := fmt.Sprintf("keep its disk and all others, and find out which server has come back from an image or an old copy; "+
 		"if osd.%[1]d has run under that server's monitor since it came back, "+
 		"`capstan osd readmit %[1]d --yes` gives up the writes of that history, and keeps the older data; "+
-		"if instead the present monitors have gone on from that image, stop all servers, and use `capstan mon restore` with the file `maps` of osd.%[1]d", id)
+		"if instead the present monitors have gone on from that image, stop all servers, and use `capstan mon restore` with the file `maps` of osd.%[1]d; "+
+		"both commands refuse if a pool would be left with too few shards, and say how to save its files", id)
 	return warn("OSD_REFUSES_MAP", name, do,
 		"%s and the monitors have different histories, and each side may have writes that the other lacks%s", name, evidence)
 }

@@ -68,14 +68,31 @@ func (r *Recovery) newestAfter(refuser mapfile.Copy) mapfile.Copy {
 }
 
 // newestWithout returns the newest maps of the backup and of the OSDs that the operator has not left out.
+// To leave out all OSDs of the backup's history is to reject that history, however high its epoch is.
 func (r *Recovery) newestWithout(without []string) mapfile.Copy {
-	newest := r.backup
+	var newest mapfile.Copy
 	for _, c := range r.copies {
-		if !leftOut(c, without) && c.OSD.Epoch > newest.OSD.Epoch {
+		if !leftOut(c, without) && (newest.OSD == nil || c.OSD.Epoch > newest.OSD.Epoch) {
 			newest = c
 		}
 	}
+	if newest.OSD == nil || newest.OSD.Epoch <= r.backup.OSD.Epoch && !r.rejectsBackup(newest, without) {
+		return r.backup
+	}
 	return newest
+}
+
+// rejectsBackup reports whether some OSDs share the backup's history and not that of kept, and all are left out.
+func (r *Recovery) rejectsBackup(kept mapfile.Copy, without []string) (rejects bool) {
+	for _, c := range r.copies {
+		if c.OSD.Diverges(kept.OSD) && !c.OSD.Diverges(r.backup.OSD) {
+			if !leftOut(c, without) {
+				return false
+			}
+			rejects = true
+		}
+	}
+	return rejects && kept.OSD.Diverges(r.backup.OSD)
 }
 
 func leftOut(c mapfile.Copy, without []string) bool {
@@ -98,6 +115,26 @@ func (r *Recovery) readmitRejected(restored *clustermap.OSDMap, without []string
 		o.RefusedAt, o.RefusedUnder = seen.Epoch, seen.MadeBy
 		restored.OSDs[c.Owner.ID] = o
 	}
+}
+
+// CheckShards fails if the restored map readmits more holders than a pool can spare. Disks from an image lack
+// the shards of all that was encoded since, and the readmission would replace their whole replicas of it.
+func (r *Recovery) CheckShards(restored *clustermap.OSDMap) error {
+	readmitted := restored.ReadmittedOSDs()
+	absent := slices.DeleteFunc(restored.OSDIDs(), func(id wire.OSDID) bool {
+		return r.heard[wire.Member{ID: id, UUID: restored.OSDs[id].UUID}]
+	})
+	shortfall, found := restored.ShortfallWithout(readmitted, absent)
+	if !found {
+		return nil
+	}
+	return fmt.Errorf("nothing was changed: %v. The restore would replace the replicas on %s, which may be the only whole copies of some files. "+
+		"To save those first:\n"+
+		"  1. Keep every server with an OSD that refuses the map stopped until step 4 is done.\n"+
+		"  2. Put back the monitors' directories of the other servers, and start those.\n"+
+		"  3. Run `capstan osd readmit N --yes --force` for each refusing OSD, mount, and copy the files.\n"+
+		"  4. Repeat the restore from its first step, and add `--without %[2]s --force`.\n"+
+		"See \"Save the files of both histories\" in docs/guides/backup.md", shortfall, clustermap.OSDNames(readmitted))
 }
 
 // checkKnowsAll fails if a refuser's map lacks OSDs of the monitors' history. It may then stem from an

@@ -2,10 +2,12 @@ package monbackup
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -115,5 +117,87 @@ func TestARefusalThatHasEndedDecidesNoLaterRestore(t *testing.T) {
 	}
 	if s, err = again.State([]string{"osd.2"}); err != nil || len(s.OSD.OSDs) != 3 {
 		t.Errorf("the second restore has the OSDs %v: %v", s.OSD.OSDIDs(), err)
+	}
+}
+
+// afterEncoding returns the copies of three servers. The last has encoded the pool as 2+1, and refuses the
+// monitors. So many of the others have gone on from images, with higher epochs.
+func afterEncoding(t *testing.T, images int) (backup mon.State, copies []mapfile.Copy) {
+	backup, err := mon.Empty().Apply(&mon.Bootstrap{Cluster: wire.UUID{1}, Size: 3, MinSize: 2, MetaPGs: 1, DataPGs: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	common := backup.OSD.Next()
+	for id := range wire.OSDID(3) {
+		common.OSDs[id] = clustermap.OSD{ID: id, UUID: wire.UUID{byte(id + 1)}, In: true, Reweight: crush.One}
+		at := crush.Location{Root: "default", Host: fmt.Sprint("node", id)}
+		if common.Crush, err = common.Crush.WithDevice(crush.Device{ID: int32(id), Weight: crush.One}, at); err != nil {
+			t.Fatal(err)
+		}
+	}
+	common.PGs[wire.PGID{Pool: mon.DataPool}] = clustermap.PGConfig{Interval: 1, InSync: []wire.Member{{ID: 2, UUID: wire.UUID{3}}}}
+	first, second := common.Next(), common.Next()
+	first.SetMaker(clustermap.Leadership{ID: 1, Began: 100})
+	pool := first.Pools[mon.DataPool]
+	pool.Coding = clustermap.Coding{K: 2, M: 1}
+	first.Pools[mon.DataPool] = pool
+	second.SetMaker(clustermap.Leadership{ID: 2, Began: 200})
+	second.Epoch += 50
+	second.OSDs[2] = clustermap.OSD{ID: 2, UUID: wire.UUID{3}, RefusesMap: true, RefusedAt: first.Epoch, RefusedUnder: 1}
+	backup.OSD = second
+	for id := range 3 {
+		c := mapfile.Copy{Owner: wire.Member{ID: wire.OSDID(id), UUID: wire.UUID{byte(id + 1)}}, OSD: first, FS: backup.FS}
+		if id < images {
+			c.OSD = second
+		}
+		copies = append(copies, c)
+	}
+	return backup, copies
+}
+
+func restore(t *testing.T, backup mon.State, copies []mapfile.Copy, without ...string) (*Recovery, *clustermap.OSDMap) {
+	t.Helper()
+	r := NewRecovery(backup)
+	for _, c := range copies {
+		if err := r.Add(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s, err := r.State(without)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r, s.OSD
+}
+
+func TestARestoreReadmitsNoMoreHoldersThanAPoolCanSpare(t *testing.T) {
+	backup, copies := afterEncoding(t, 1)
+	r, m := restore(t, backup, copies)
+	if err := r.CheckShards(m); err != nil || m.PGs[wire.PGID{Pool: mon.DataPool}].Rewound == 0 {
+		t.Errorf("with one image, the PG is %+v: %v", m.PGs[wire.PGID{Pool: mon.DataPool}], err)
+	}
+	r, m = restore(t, backup, slices.Delete(copies, 1, 2), "osd.1")
+	if err := r.CheckShards(m); err == nil {
+		t.Error("one image and one dead disk are accepted")
+	}
+	backup, copies = afterEncoding(t, 2)
+	r, m = restore(t, backup, copies)
+	if err := r.CheckShards(m); err == nil || !strings.Contains(err.Error(), "--without osd.0,osd.1 --force") {
+		t.Errorf("with two images: %v", err)
+	}
+}
+
+// The operator has readmitted osd.2 while it was stopped, to copy the files of the monitors' history.
+func TestARestoreCanGoBackToAReadmittedOSDThatHasNotStarted(t *testing.T) {
+	backup, copies := afterEncoding(t, 2)
+	o := backup.OSD.OSDs[2]
+	o.RefusesMap = false
+	backup.OSD.OSDs[2] = o
+	if _, m := restore(t, backup, copies, "osd.0"); m.Diverges(backup.OSD) {
+		t.Error("the monitors' history is rejected, although osd.1 is kept")
+	}
+	_, m := restore(t, backup, copies, "osd.0", "osd.1")
+	if got := m.ReadmittedOSDs(); m.Diverges(copies[2].OSD) || !slices.Equal(got, []wire.OSDID{0, 1}) {
+		t.Errorf("the restore readmits %v", got)
 	}
 }

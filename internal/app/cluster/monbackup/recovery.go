@@ -124,7 +124,7 @@ func (r *Recovery) State(without []string) (mon.State, error) {
 	s.OSD.Epoch += epochGap // the last era goes on, so whoever has another leader's map is fenced
 	s.FS.Epoch += epochGap
 	s.Mon.Epoch += epochGap
-	readmits := slices.ContainsFunc(s.OSD.OSDIDs(), func(id wire.OSDID) bool { return s.OSD.OSDs[id].Readmitted() })
+	readmits := len(s.OSD.ReadmittedOSDs()) > 0
 	for id, pg := range s.OSD.PGs {
 		pg.Interval += epochGap
 		if readmits && s.OSD.Pools[id.Pool].Coding.Used() {
