@@ -95,6 +95,11 @@ func (r *Recovery) rejectsBackup(kept mapfile.Copy, without []string) (rejects b
 	return rejects && kept.OSD.Diverges(r.backup.OSD)
 }
 
+// leavesOutFork reports whether the operator has left out an OSD of another history than that of kept.
+func (r *Recovery) leavesOutFork(kept mapfile.Copy, without []string) bool {
+	return slices.ContainsFunc(r.copies, func(c mapfile.Copy) bool { return leftOut(c, without) && c.OSD.Diverges(kept.OSD) })
+}
+
 func leftOut(c mapfile.Copy, without []string) bool {
 	return isNamed(fmt.Sprintf("osd.%d", c.Owner.ID), without)
 }

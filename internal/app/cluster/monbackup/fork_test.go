@@ -135,7 +135,7 @@ func afterEncoding(t *testing.T, images int) (backup mon.State, copies []mapfile
 			t.Fatal(err)
 		}
 	}
-	common.PGs[wire.PGID{Pool: mon.DataPool}] = clustermap.PGConfig{Interval: 1, InSync: []wire.Member{{ID: 2, UUID: wire.UUID{3}}}}
+	common.PGs[wire.PGID{Pool: mon.DataPool}] = clustermap.PGConfig{Interval: 1, InSync: []wire.Member{{ID: 0, UUID: wire.UUID{1}}, {ID: 2, UUID: wire.UUID{3}}}}
 	first, second := common.Next(), common.Next()
 	first.SetMaker(clustermap.Leadership{ID: 1, Began: 100})
 	pool := first.Pools[mon.DataPool]
@@ -196,8 +196,14 @@ func TestARestoreCanGoBackToAReadmittedOSDThatHasNotStarted(t *testing.T) {
 	if _, m := restore(t, backup, copies, "osd.0"); m.Diverges(backup.OSD) {
 		t.Error("the monitors' history is rejected, although osd.1 is kept")
 	}
-	_, m := restore(t, backup, copies, "osd.0", "osd.1")
-	if got := m.ReadmittedOSDs(); m.Diverges(copies[2].OSD) || !slices.Equal(got, []wire.OSDID{0, 1}) {
-		t.Errorf("the restore readmits %v", got)
+	for _, ahead := range []wire.Epoch{0, 100} { // either history may have the higher epoch
+		copies[2].OSD.Epoch += ahead
+		_, m := restore(t, backup, copies, "osd.0", "osd.1")
+		if got := m.ReadmittedOSDs(); m.Diverges(copies[2].OSD) || !slices.Equal(got, []wire.OSDID{0, 1}) {
+			t.Errorf("the restore readmits %v", got)
+		}
+		if cfg := m.PGs[wire.PGID{Pool: mon.DataPool}]; len(cfg.InSync) != 1 || m.Epoch < backup.OSD.Epoch+epochGap {
+			t.Errorf("in epoch %d, the PG is %+v", m.Epoch, cfg)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/internal/shell/mapfile"
 	"github.com/capstan-fs/capstan/mon"
@@ -42,7 +43,11 @@ func (r *Recovery) Add(c mapfile.Copy) error {
 		c.OSD = r.state.OSD
 	}
 	r.copies = append(r.copies, c)
-	if supersedes(c.OSD, r.state.OSD, c.OSD.Epoch > r.state.OSD.Epoch, osdMapHides) {
+	// A map of another history lacks a feature because it was never turned on there.
+	hides := func(later, earlier *clustermap.OSDMap) bool {
+		return osdMapHides(later, earlier) && !later.Diverges(earlier)
+	}
+	if supersedes(c.OSD, r.state.OSD, c.OSD.Epoch > r.state.OSD.Epoch, hides) {
 		r.state.OSD = c.OSD
 	}
 	if supersedes(c.FS, r.state.FS, c.FS.Epoch > r.state.FS.Epoch, fsMapHides) {
@@ -117,7 +122,7 @@ func (r *Recovery) State(without []string) (mon.State, error) {
 			return mon.State{}, err
 		}
 		s.OSD, s.FS = r.rejoin(first)
-	} else if kept := r.newestWithout(without); kept.OSD.Diverges(s.OSD) {
+	} else if kept := r.newestWithout(without); kept.OSD.Diverges(s.OSD) || r.leavesOutFork(kept, without) {
 		s.OSD, s.FS = r.rejoin(kept)
 	}
 	r.readmitRejected(s.OSD, without)
