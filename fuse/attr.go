@@ -41,7 +41,7 @@ func (fs *fileSystem) fillEntry(out *fuse.EntryOut, e *client.Entry) {
 	out.NodeId = uint64(e.Ino)
 	out.Generation = 1 // numbers are never given out twice
 	fs.fillAttr(&out.Attr, &e.Attr)
-	out.SetAttrTimeout(e.Attr.TTL)
+	out.SetAttrTimeout(attrTimeout(&e.Attr))
 }
 
 func (fs *fileSystem) fillStatx(out *fuse.Statx, a *client.Attr) {

@@ -193,15 +193,18 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 	k := fs.caller(&in.InHeader)
 	if a, some := fs.c.Modes(fs.ino(in.NodeId)); some && fs.watches && thread.ChecksPermission(in.Pid) {
 		fs.fillAttr(&out.Attr, &a)
-		return fuse.OK
+		return fs.beforeGetattr(&in.InHeader, &a)
 	}
 	a, err := fs.getattr(&k, in)
 	if err != nil {
 		return status(err)
 	}
+	if st := fs.beforeGetattr(&in.InHeader, &a); !st.Ok() {
+		return st
+	}
 	fs.drops.guardAttr(&a)
 	fs.fillAttr(&out.Attr, &a)
-	out.SetTimeout(a.TTL)
+	out.SetTimeout(attrTimeout(&a))
 	return fuse.OK
 }
 
@@ -227,7 +230,7 @@ func (fs *fileSystem) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.
 	}
 	fs.drops.guardAttr(&a)
 	fs.fillStatx(&out.Statx, &a)
-	out.SetTimeout(a.TTL)
+	out.SetTimeout(attrTimeout(&a))
 	return fuse.OK
 }
 
@@ -245,7 +248,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *f
 		return status(err)
 	}
 	fs.fillAttr(&out.Attr, &a)
-	out.SetTimeout(a.TTL)
+	out.SetTimeout(attrTimeout(&a))
 	return fuse.OK
 }
 

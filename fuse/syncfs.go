@@ -108,8 +108,32 @@ func (fs *fileSystem) beforeOpen(in *fuse.OpenIn) fuse.Status {
 	return fs.syncAll(&in.InHeader, isLastAttempt)
 }
 
-// isFileSystemFlag matches -f and --file-system, which may be abbreviated.
-func isFileSystemFlag(arg string) bool { return arg == "-f" || strings.HasPrefix(arg, "--f") }
+// attrTimeout is how long the kernel may keep attributes. It opens a FIFO by itself, so the GETATTR of its permission
+// check is all that the mount sees of `sync -f FIFO`.
+func attrTimeout(a *client.Attr) time.Duration {
+	if isFIFO(a) {
+		return 0
+	}
+	return a.TTL
+}
+
+func isFIFO(a *client.Attr) bool { return a.Mode&unix.S_IFMT == unix.S_IFIFO }
+
+// beforeGetattr is beforeOpen for a FIFO.
+func (fs *fileSystem) beforeGetattr(h *fuse.InHeader, a *client.Attr) fuse.Status {
+	if !isFIFO(a) || !thread.Runs(h.Pid, "sync") || !thread.MayHaveArgument(h.Pid, isFileSystemFlag) {
+		return fuse.OK
+	}
+	return fs.syncAll(h, thread.OpensForWriting(h.Pid))
+}
+
+// isFileSystemFlag matches -f, also among other short options, and --file-system, which may be abbreviated.
+func isFileSystemFlag(arg string) bool {
+	if long, isLong := strings.CutPrefix(arg, "--"); isLong {
+		return strings.HasPrefix(long, "f")
+	}
+	return strings.HasPrefix(arg, "-") && strings.Contains(arg, "f")
+}
 
 // syncer is a file system that serves SYNCFS, which go-fuse does not know.
 type syncer interface {

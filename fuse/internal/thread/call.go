@@ -91,14 +91,27 @@ func CopiesUp(thread uint32) bool {
 // SyncsFileSystem reports whether a thread waits in syncfs(2). The safe answer is false.
 func SyncsFileSystem(thread uint32) bool { return waitsIn(thread, []int{unix.SYS_SYNCFS}) }
 
-func waitsIn(thread uint32, calls []int) bool {
+// OpensForWriting reports whether a thread waits in an openat(2) for writing. The safe answer is false.
+func OpensForWriting(thread uint32) bool {
+	line := awaitCall(thread)
+	if !isCall(line, []int{unix.SYS_OPENAT}) {
+		return false
+	}
+	flags, err := strconv.ParseUint(string(bytes.Fields(line)[3]), 0, 64)
+	return err == nil && flags&unix.O_ACCMODE != unix.O_RDONLY
+}
+
+func waitsIn(thread uint32, calls []int) bool { return isCall(awaitCall(thread), calls) }
+
+// awaitCall is readCall that gives the thread time to go to sleep for its reply.
+func awaitCall(thread uint32) []byte {
 	for range 100 {
 		if line, running := readCall(thread); !running {
-			return isCall(line, calls)
+			return line
 		}
-		time.Sleep(100 * time.Microsecond) // it has yet to sleep for the reply
+		time.Sleep(100 * time.Microsecond)
 	}
-	return false
+	return nil
 }
 
 // WaitsForOFDLock reports whether a thread waits in F_OFD_SETLKW or F_OFD_SETLK. The safe answer is false: the lock then

@@ -96,7 +96,7 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(path)
+	f, err := openForSyncfs(path)
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +116,23 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 		return nil, fmt.Errorf("syncfs %s: %w", path, kernelErr)
 	}
 	return result, nil
+}
+
+// openForSyncfs opens a file or directory. For a FIFO, socket or device it opens the directory that holds it,
+// since their own open may wait, fail or act on the device.
+func openForSyncfs(path string) (*os.File, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !info.IsDir() && !info.Mode().IsRegular() {
+		resolved, err := filepath.EvalSymlinks(path)
+		if err != nil {
+			return nil, err
+		}
+		path = filepath.Dir(resolved)
+	}
+	return os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // a FIFO may have taken the name meanwhile
 }
 
 // SyncRequest is the optional argument of the control command "sync". Mounts before version 0.7.0 ignore it.
