@@ -34,6 +34,7 @@ type handle struct {
 	closed   bool            // a descriptor of it was closed, perhaps the last
 	owners   map[uint64]bool // of range locks taken through it; true: was seen in a FLUSH (B8)
 	ofd      map[uint64]bool // see isOFD
+	probes   map[uint32]int  // how many copies each thread of a probe has yet to close
 	unlocked chan struct{}   // closed when RELEASE has dropped its locks; nil: it never had any
 
 	savedOwners map[uint64]*mountstate.LockOwner // the owners that no FLUSH has named

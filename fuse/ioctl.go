@@ -26,7 +26,7 @@ const (
 
 const lazyIOIoctl = 0x9704 // CEPH_IOC_LAZYIO
 
-// Ioctl serves batches, watches, the lock ticket, lazy I/O, the inode flags and queries of the disk cache.
+// Ioctl serves batches, watches, the lock ticket, probes, lazy I/O, the inode flags and queries of the disk cache.
 func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *fuse.IoctlOut, buf []byte) fuse.Status {
 	if isBatchNode(in.NodeId) {
 		return fs.batches.submit(in, arg)
@@ -39,6 +39,8 @@ func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *
 			return fs.queryCache(h, in, arg, buf)
 		case changes.Ioctl:
 			return fs.readChanges(h, in)
+		case handleIoctl:
+			return h.tellProbe(in.Pid, buf)
 		case ticketIoctl:
 			return fs.getTicket(h, in, buf)
 		case unix.FS_IOC_GETFLAGS, getFsxattrIoctl:

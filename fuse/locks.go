@@ -20,6 +20,9 @@ func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	if h == nil {
 		return fuse.EBADF
 	}
+	if h.endsProbe(in.Pid) {
+		return fuse.OK
+	}
 	h.flushed(in.LockOwner)
 	if fs.c.HoldsWriteLock(h.f) {
 		k := fs.caller(&in.InHeader)

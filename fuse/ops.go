@@ -53,7 +53,7 @@ var changingOps = opSet("SETATTR", "SYMLINK", "MKNOD", "MKDIR", "UNLINK", "RMDIR
 // isChange reports whether a request may leave something to flush.
 func isChange(req []byte) bool {
 	if op := opcode(req); op != opOpen {
-		return changingOps[op%numOps] && (op != opIoctl || !readsChanges(req))
+		return changingOps[op%numOps] && (op != opIoctl || !readsChanges(req) && !asksForHandle(req))
 	}
 	return len(req) >= inHeader+4 && binary.NativeEndian.Uint32(req[inHeader:])&unix.O_TRUNC != 0
 }

@@ -1,6 +1,7 @@
 package holders
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -33,14 +34,34 @@ func inTime[T any](look func() T) (result T, finished bool) {
 
 // A descriptor is one that a process has of a file on the mount.
 type descriptor struct {
-	pid uint32
-	fd  int
-	ino wire.Ino
+	pid    uint32
+	fd     int
+	ino    wire.Ino
+	rights uint32 // with which the file was opened; 0 for O_PATH
+}
+
+func compareDescriptors(a, b descriptor) int {
+	return cmp.Or(cmp.Compare(a.pid, b.pid), cmp.Compare(a.fd, b.fd))
 }
 
 // mapping stands in for the descriptor of a mapped file. A mapping keeps its open file, and so that file's locks.
-// The kernel cannot compare it with a descriptor, so it counts as a description of its own.
 const mapping = -1
+
+// The rights of an open file never change.
+const (
+	mayRead       = unix.S_IRUSR
+	mayWrite      = unix.S_IWUSR
+	unknownRights = ^uint32(0) // these include all
+)
+
+// rightsOf reads them from the mode of a link in /proc/PID/fd or /proc/PID/map_files.
+func rightsOf(link string) uint32 {
+	var st unix.Stat_t
+	if unix.Lstat(link, &st) != nil {
+		return unknownRights
+	}
+	return st.Mode & (mayRead | mayWrite)
+}
 
 // descriptorsOf lists those of a process. It has none if it has ended or is hidden. A process with very many
 // descriptors gets more time for as long as the listing advances.
@@ -78,46 +99,37 @@ func onDevice(pid uint32, dir string, names []string, mount *mountstate.State) (
 			continue // it was closed meanwhile
 		}
 		if unix.Mkdev(st.Dev_major, st.Dev_minor) == mount.Dev {
-			found = append(found, descriptor{pid: pid, fd: fd, ino: mount.InoOf(st.Ino)})
+			found = append(found, descriptor{pid: pid, fd: fd, ino: mount.InoOf(st.Ino), rights: rightsOf(dir + name)})
 		}
 	}
 	return found
 }
 
-// A description lists the processes that share one open file description.
-type description []uint32
-
-// describe groups descriptors of one file. It is not exact if the kernel has refused a comparison. The
-// descriptors concerned then count as different descriptions.
-func describe(descriptors []descriptor) (all []description, exact bool) {
-	exact = true
-	var samples []descriptor // one of each description
-	for _, d := range descriptors {
-		i := slices.IndexFunc(samples, func(sample descriptor) bool {
-			same, known := sameDescription(sample, d)
-			exact = exact && known
-			return same
-		})
-		if i < 0 {
-			samples = append(samples, d)
-			all = append(all, description{d.pid})
-		} else if !slices.Contains(all[i], d.pid) {
-			all[i] = append(all[i], d.pid)
-		}
-	}
-	return all, exact
+// A description is an open file description.
+type description struct {
+	sample descriptor
+	pids   []uint32 // that share it
+	handle uint64   // 0: not known
 }
 
-func sameDescription(a, b descriptor) (same, known bool) {
-	if a.fd == mapping || b.fd == mapping {
-		return false, true
+// describe groups descriptors of one file. Those that the kernel refuses to compare count as different descriptions.
+func describe(descriptors []descriptor) (all []description) {
+	for _, d := range descriptors {
+		i := slices.IndexFunc(all, func(other description) bool { return sameDescription(other.sample, d) })
+		if i < 0 {
+			all = append(all, description{sample: d, pids: []uint32{d.pid}})
+		} else if !slices.Contains(all[i].pids, d.pid) {
+			all[i].pids = append(all[i].pids, d.pid)
+		}
 	}
+	return all
+}
+
+func sameDescription(a, b descriptor) bool {
 	const kcmpFile = 0
-	type answer struct{ same, known bool }
-	got, _ := inTime(func() answer {
+	same, _ := inTime(func() bool {
 		order, _, errno := unix.Syscall6(unix.SYS_KCMP, uintptr(a.pid), uintptr(b.pid), kcmpFile, uintptr(a.fd), uintptr(b.fd), 0)
-		closed := errno == unix.ESRCH || errno == unix.EBADF
-		return answer{same: errno == 0 && order == 0, known: errno == 0 || closed}
+		return errno == 0 && order == 0
 	})
-	return got.same, got.known
+	return same
 }

@@ -25,7 +25,27 @@ func (r *Registry) GuardsPages(ino wire.Ino) bool {
 	}
 	var search Search
 	for _, l := range r.all() {
-		if _, writable := r.writableFilesOf(l, &search)[ino]; writable {
+		isMapped, writable := r.writableFilesOf(l, &search)[ino]
+		if isMapped || writable && r.mayHaveMappedSince(l, ino, &search) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveMappedSince decides for a file that a holder had only open at the loss. A holder's stores are written
+// back while it has the mapping, or while it waits for the end of the mapping. A yes is final, since the stores
+// stay in the kernel's pages.
+func (r *Registry) mayHaveMappedSince(l *lostLock, ino wire.Ino, search *Search) bool {
+	if _, known := l.mappedSince.Load(ino); known || !unmapWaits() {
+		return true
+	}
+	// mprotect can make any shared mapping of a writable open file take stores.
+	takesStores := func(m mappedRange) bool { return m.ino == ino && m.shared && m.rights&mayWrite != 0 }
+	for pid := range search.withDescendants(r.holdersOf(l, search)) {
+		mappings, visible := mappingsOf(pid, r.state)
+		if !visible || slices.ContainsFunc(mappings, takesStores) || mayBeUnmapping(pid) {
+			l.mappedSince.Store(ino, true)
 			return true
 		}
 	}
@@ -96,7 +116,7 @@ func (s *Search) writableFiles(pid uint32, mount *mountstate.State) map[wire.Ino
 	if files, known := s.writable[pid]; known {
 		return files
 	}
-	files := filesOpenFor(pid, mount, unix.S_IRUSR|unix.S_IWUSR)
+	files := filesOpenFor(pid, mount, mayRead|mayWrite)
 	for ino, forStores := range mappedFiles(pid, mount) {
 		if forStores {
 			files[ino] = true
@@ -112,7 +132,7 @@ func (s *Search) writableFiles(pid uint32, mount *mountstate.State) map[wire.Ino
 // ReadableFiles lists the files of the mount that a process can read, and says of each whether it is mapped.
 func ReadableFiles(pid uint32, mount *mountstate.State) (files map[wire.Ino]bool, visible bool) {
 	mapped := mappedFiles(pid, mount)
-	files = filesOpenFor(pid, mount, unix.S_IRUSR)
+	files = filesOpenFor(pid, mount, mayRead)
 	for ino := range mapped {
 		files[ino] = true
 	}
@@ -123,8 +143,7 @@ func ReadableFiles(pid uint32, mount *mountstate.State) (files map[wire.Ino]bool
 func filesOpenFor(pid uint32, mount *mountstate.State, rights uint32) map[wire.Ino]bool {
 	files := map[wire.Ino]bool{}
 	for _, d := range descriptorsOf(pid, mount) {
-		var link unix.Stat_t // its mode shows how the file was opened
-		if unix.Lstat(fmt.Sprintf("/proc/%d/fd/%d", pid, d.fd), &link) == nil && link.Mode&rights == rights {
+		if d.rights&rights == rights {
 			files[d.ino] = false
 		}
 	}
@@ -134,6 +153,25 @@ func filesOpenFor(pid uint32, mount *mountstate.State, rights uint32) map[wire.I
 // mappedFiles says of each file that a process has mapped whether it can store to the file. It returns nil
 // if the process is hidden.
 func mappedFiles(pid uint32, mount *mountstate.State) map[wire.Ino]bool {
+	mappings, visible := mappingsOf(pid, mount)
+	if !visible {
+		return nil
+	}
+	files := map[wire.Ino]bool{}
+	for _, m := range mappings {
+		files[m.ino] = files[m.ino] || m.forStores
+	}
+	return files
+}
+
+// A mappedRange is one that a process has of a file on the mount.
+type mappedRange struct {
+	descriptor
+	shared    bool
+	forStores bool
+}
+
+func mappingsOf(pid uint32, mount *mountstate.State) (found []mappedRange, visible bool) {
 	type listing struct {
 		text []byte
 		err  error
@@ -143,24 +181,38 @@ func mappedFiles(pid uint32, mount *mountstate.State) map[wire.Ino]bool {
 		return listing{text, err}
 	})
 	if pid == 0 || !finished || errors.Is(maps.err, fs.ErrPermission) { // any other error says that it has ended
-		return nil
+		return nil, false
 	}
-	files := map[wire.Ino]bool{}
+	var links []string
 	device := fmt.Sprintf(" %02x:%02x ", unix.Major(mount.Dev), unix.Minor(mount.Dev))
 	for line := range strings.Lines(string(maps.text)) {
 		before, after, onMount := strings.Cut(line, device)
-		var addresses, rights string
-		var ino uint64
+		var protection string
+		var start, end, ino uint64
 		if !onMount || strings.Count(before, " ") != 2 { // else a path looks like the device
 			continue
 		}
-		if _, err := fmt.Sscan(before, &addresses, &rights); err != nil {
+		if _, err := fmt.Sscanf(before, "%x-%x %s", &start, &end, &protection); err != nil {
 			continue
 		}
 		if _, err := fmt.Sscan(after, &ino); err == nil {
-			file := mount.InoOf(ino)
-			files[file] = files[file] || strings.Contains(rights, "w") && strings.HasSuffix(rights, "s")
+			d := descriptor{pid: pid, fd: mapping, ino: mount.InoOf(ino), rights: unknownRights}
+			shared := strings.HasSuffix(protection, "s")
+			found = append(found, mappedRange{descriptor: d, shared: shared, forStores: shared && strings.Contains(protection, "w")})
+			links = append(links, fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, start, end))
 		}
 	}
-	return files
+	if len(links) == 0 {
+		return nil, true
+	}
+	rights, _ := inTime(func() (all []uint32) {
+		for _, link := range links {
+			all = append(all, rightsOf(link))
+		}
+		return all
+	})
+	for i := range rights {
+		found[i].rights = rights[i]
+	}
+	return found, true
 }

@@ -2,8 +2,10 @@ package holders
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
-	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/lock"
@@ -11,16 +13,13 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	// A caller that has no lost lock is not examined again for so long.
-	strangersLast = time.Second
-	maxStrangers  = 4096
-)
-
 // A lostLock is a lock that another host may have had since, and whose owner has not closed the file.
 type lostLock struct {
 	Program
 	owner Owner
+
+	probed      atomic.Pointer[probed]
+	mappedSince sync.Map // has the files for which mayHaveMappedSince has said yes
 
 	// Registry.mu guards these. The slices and the map are replaced and never changed.
 	searched bool              // all processes of the host have been examined
@@ -31,16 +30,19 @@ type lostLock struct {
 
 // Registry has the lost locks of all files of a client. The zero Registry is ready for use.
 type Registry struct {
+	log zerolog.Logger
+
 	state  *mountstate.State // nil unless the client is mounted
 	mirror *mountstate.Table[mountstate.Holder]
 
 	anyLost atomic.Bool
 
-	mu          lock.Leaf
-	lost        map[*lostLock]bool
-	strangers   map[author.Author]bool // replaced when a lock is lost
-	strangersAt time.Time
+	mu   lock.Leaf
+	lost map[*lostLock]bool
 }
+
+// LogTo names the log for failed probes. It precedes all other calls.
+func (r *Registry) LogTo(log zerolog.Logger) { r.log = log }
 
 // MirrorIn keeps a record of each further holder for a successor process.
 func (r *Registry) MirrorIn(state *mountstate.State) {
@@ -55,7 +57,6 @@ func (r *Registry) add(l *lostLock) {
 		r.lost = map[*lostLock]bool{}
 	}
 	r.lost[l] = true
-	r.strangers = nil
 	r.anyLost.Store(true)
 }
 
@@ -97,49 +98,34 @@ func (r *Registry) holdersOf(l *lostLock, search *Search) []author.Author {
 	default:
 		return search.holders(l, sharers)
 	}
+	mayProbe := search.probeErr == nil
 	sharers = search.sharers(r.state, l, sharers)
+	if mayProbe && search.probeErr != nil {
+		r.log.Warn().Err(search.probeErr).Stringer("ino", l.Ino).Msg("cannot tell a file's descriptors apart: its lost lock may stop more processes")
+	}
 	r.mu.Lock()
 	l.searched, l.users, l.sharers = searched, search.users(l.Ino), sharers
 	r.mu.Unlock()
 	return search.holders(l, sharers)
 }
 
-// LostBy returns the files on which a caller or one of its ancestors has lost a lock.
+// LostBy returns the files on which a caller or one of its ancestors has lost a lock. It examines them at each
+// call, since a process may inherit or receive the locked file at any time.
 func (r *Registry) LostBy(caller author.Author) (files []wire.Ino) {
 	if !r.AnyLost() {
 		return nil
 	}
-	strangers, isStranger := r.recentStrangers(caller)
-	if isStranger {
-		return nil
-	}
 	var search Search
-	if r.state != nil { // the caller may have inherited a file from a holder that has ended since
-		search.examine(r.state, search.processes.Ancestry(caller.Thread))
-	}
 	reliesOn := func(holder author.Author) bool { return search.processes.UnderLock(caller, holder) }
 	for _, l := range r.all() {
+		if r.state != nil && !search.ofOneProcess(l) {
+			search.examine(r.state, search.processes.Ancestry(caller.Thread))
+		}
 		if slices.ContainsFunc(r.holdersOf(l, &search), reliesOn) {
 			files = append(files, l.Ino)
 		}
 	}
-	if len(files) == 0 {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		strangers[caller] = true
-	}
 	return files
-}
-
-// recentStrangers returns the present set of strangers, and whether a caller is in it.
-func (r *Registry) recentStrangers(caller author.Author) (strangers map[author.Author]bool, has bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.strangers == nil || len(r.strangers) >= maxStrangers || time.Since(r.strangersAt) > strangersLast {
-		r.strangers = map[author.Author]bool{}
-		r.strangersAt = time.Now()
-	}
-	return r.strangers, r.strangers[caller]
 }
 
 // Stopped is the programs that have lost a lock of a file.

@@ -15,21 +15,31 @@ import (
 
 func TestWhoSharesTheLockedDescription(t *testing.T) {
 	const shell, job, reader, readersChild, orphan = 10, 11, 20, 21, 30
+	const unknown, locked, other = 0, 1, 2
+	open := func(handle uint64, pids ...uint32) description { return description{handle: handle, pids: pids} }
+	type all = []description
+	type pids = []uint32
 	for name, c := range map[string]struct {
 		evidence
 		want []uint32
 	}{
-		"the opener has ended": {evidence{descriptions: []description{{job}}}, []uint32{job}},
-		"a reader or waiter":   {evidence{descriptions: []description{{job}, {reader, readersChild}}, others: map[uint32]int{reader: 1}}, []uint32{job}},
-		"a reader's orphan":    {evidence{descriptions: []description{{shell, job}, {orphan}}, exact: true, witnesses: []uint32{shell}}, []uint32{shell, job}},
-		"without kcmp":         {evidence{descriptions: []description{{shell}, {job}}, witnesses: []uint32{shell}}, []uint32{shell, job}},
-		"the holder also reads": {evidence{descriptions: []description{{shell, job}, {job}}, exact: true, others: map[uint32]int{job: 1}},
-			[]uint32{shell, job}},
-		"the opener has passed it on, and waits": {evidence{descriptions: []description{{shell}, {job}}, exact: true, witnesses: []uint32{shell},
-			others: map[uint32]int{shell: 1}, waiters: []uint32{shell}}, []uint32{job}},
-		"the holder has passed on another handle": {evidence{descriptions: []description{{shell, job}, {job}}, exact: true,
-			witnesses: []uint32{shell}, others: map[uint32]int{shell: 1}}, []uint32{shell, job}},
+		"the opener has passed it on, and opened the file again": {evidence{descriptions: all{open(other, shell), open(locked, job)},
+			witnesses: pids{shell}}, pids{job}},
+		"a reader's orphan": {evidence{descriptions: all{open(locked, job), open(other, orphan)}}, pids{job}},
+		"a mapping may have any handle": {evidence{descriptions: all{open(locked, shell)}, mappers: pids{job, reader},
+			waiters: pids{reader}}, pids{shell, job}},
+		"a POSIX lock":                      {evidence{descriptions: all{open(locked, job)}, mappers: pids{reader}, mayBePOSIX: true}, pids{job}},
+		"a range lock without a descriptor": {evidence{mappers: pids{job}, mayBePOSIX: true}, pids{job}},
+		"no probe: a reader or waiter": {evidence{descriptions: all{open(unknown, job), open(unknown, reader, readersChild)},
+			others: map[uint32]int{reader: 1}}, pids{job}},
+		"no probe: the opener has a description": {evidence{descriptions: all{open(unknown, shell), open(unknown, job)},
+			witnesses: pids{shell}}, pids{shell, job}},
+		"no probe: the opener has passed it on, and waits": {evidence{descriptions: all{open(unknown, shell), open(unknown, job)},
+			witnesses: pids{shell}, others: map[uint32]int{shell: 1}, waiters: pids{shell}}, pids{job}},
+		"no probe: the holder has passed on another handle": {evidence{descriptions: all{open(unknown, shell, job), open(unknown, job)},
+			witnesses: pids{shell}, others: map[uint32]int{shell: 1}}, pids{shell, job}},
 	} {
+		c.locked = []uint64{locked}
 		if got := c.sharers(); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
@@ -51,11 +61,12 @@ func TestAnInheritedDescriptorIsToldFromAnotherOpen(t *testing.T) {
 	mount := &mountstate.State{Header: &mountstate.Header{Dev: st.Dev}}
 	found := slices.DeleteFunc(append(descriptorsOf(self, mount), descriptorsOf(other, mount)...),
 		func(d descriptor) bool { return d.ino != wire.Ino(st.Ino) })
-	all, exact := describe(found)
+	all := describe(found)
+	exact := sameDescription(found[0], found[0]) // kcmp is allowed
 	if err := errors.Join(input.Close(), child.Wait(), shared.Close(), private.Close()); err != nil {
 		t.Fatal(err)
 	}
-	hasBoth := func(d description) bool { return slices.Equal(d, description{self, other}) }
+	hasBoth := func(d description) bool { return slices.Equal(d.pids, []uint32{self, other}) }
 	if len(found) != 3 || exact && (len(all) != 2 || !slices.ContainsFunc(all, hasBoth)) {
 		t.Errorf("the descriptors %v make the descriptions %v", found, all)
 	}

@@ -70,6 +70,7 @@ type Env struct {
 func NewEnv(log zerolog.Logger, now func() int64) *Env {
 	e := &Env{Log: log, Now: now, Closed: make(chan struct{}), Denied: make(chan struct{}),
 		BeforeWait: func(Reason) {}, AfterUnlock: func() {}}
+	e.Holders.LogTo(log)
 	e.Losses = loss.Ledger{Log: log, Wall: e.Wall}
 	return e
 }
