@@ -272,6 +272,9 @@ func (in *Inode) Save() {
 	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm()
 	in.Errors.save(r)
 	r.Dirty = dirty
+	if in.IsFile() && a.Nlink == 1 && in.relocated.Load() { // the record has no room for a flag
+		r.Nlink = 2
+	}
 	stale := k.OldPages() || in.HasStalePages()
 	r.Cached, r.Mapped = k.Pages() || stale, in.Mapping.MayBeDirty()
 	r.Current = r.Mapped && !stale && !in.Mapping.Lost()
@@ -282,6 +285,7 @@ func (in *Inode) Save() {
 // without caps, and with the last known attributes.
 func (in *Inode) Restore(r *mountstate.Inode) {
 	in.Locate(r.Parent, "")
+	in.relocated.Store(r.Nlink > 1)
 	in.Saved = r
 	in.Attr = wire.Attr{Size: r.Size, Mode: r.Mode, UID: r.UID, GID: r.GID, Nlink: r.Nlink}
 	// Striping comes with the caps, without which no object is addressed.

@@ -1,12 +1,14 @@
 package inode
 
 import (
+	"syscall"
 	"testing"
 
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -111,6 +113,26 @@ func TestALateMtimeUndoesNoSetTimes(t *testing.T) {
 		in.ApplyLateTime()
 		if in.Attr.Mtime != at(x.want) || in.Attr.Ctime != at(max(100, x.ctime)) {
 			t.Errorf("%s: mtime %d, ctime %d, want %d", x.name, in.Attr.Mtime.Sec, in.Attr.Ctime.Sec, x.want)
+		}
+	}
+}
+
+// A database's log may have been seen last under a link that is gone, far from the database.
+func TestASuccessorKnowsThatAFileWasSeenInSeveralDirectories(t *testing.T) {
+	state, err := mountstate.New()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, lastSeenIn := range []wire.Ino{10, 11} {
+		in := &Inode{table: newTable(), Saved: &mountstate.Inode{}, Attr: wire.Attr{Mode: syscall.S_IFREG, Nlink: 1}}
+		in.table.Env.State = state
+		in.Locate(10, "db-wal")
+		in.Locate(lastSeenIn, "link")
+		in.Save()
+		successor := &Inode{table: newTable()}
+		successor.Restore(in.Saved)
+		if got := successor.MayLieElsewhere(); got != (lastSeenIn != 10) {
+			t.Errorf("seen in directories 10 and %d: it may lie elsewhere: %v", lastSeenIn, got)
 		}
 	}
 }

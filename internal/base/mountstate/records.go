@@ -97,7 +97,8 @@ const (
 	Copied                  // the first Tid bytes of a range, and nothing else is on its way to the OSDs
 )
 
-// Inode is an inode that the kernel knows or knew, with its last known attributes.
+// Inode is an inode that the kernel knows or knew, with its last known attributes. From version 0.7.0, Nlink is
+// at least 2 for a file that has a name and was seen in several directories.
 type Inode struct {
 	Ino, Parent wire.Ino
 	Realm       wire.Ino // of quotas; no rank knows that of an unlinked file
