@@ -123,6 +123,8 @@ func TestCopySeesThroughMountsAndSaysWhatItOverrides(t *testing.T) {
 	monday := c.Mount("--subdir", "/.snap/monday")
 	sh(t, whole, "rm -r scratch/ann")
 	refuses(t, c, []string{"snapshot of a directory inside"}, "copy", "--delete", monday+"/scratch/ann", scratch)
+	refuses(t, c, []string{"snapshot of a directory inside"}, "copy", "--delete", c.Mount("--subdir", "/.snap/monday/scratch/ann"), scratch)
+	refuses(t, c, []string{"snapshot of a directory above"}, "copy", "--delete", monday, whole+"/home")
 	c.Must("copy", "--delete", monday+"/scratch", scratch)
 	c.Must("copy", "--delete", whole+"/.snap/monday/scratch/ann", scratch+"/ann")
 	c.Must("copy", "--delete", scratch, other)

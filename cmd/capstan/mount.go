@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/dev"
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/direct"
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -32,6 +34,7 @@ func mountCmd() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			warn := func(note string) { cmd.PrintErrln("warning:", note) }
 			o, err := mount.ParseCommandOptions(options, false)
+			err = cmp.Or(err, direct.CheckSubdir(subdir))
 			if err == nil && subdir != "" {
 				subdir, err = mount.CleanSubdir(subdir)
 			}

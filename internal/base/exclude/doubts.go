@@ -59,8 +59,15 @@ func doubtsAbout(rule *Rule) (doubts []doubt) {
 	if tight := innermostChoice.ReplaceAllStringFunc(plain, withoutBlanks); tight != plain {
 		doubts = append(doubts, doubt{patterns: []string{tight}, inChoice: true, advice: "leave out the blanks in {A,B}"})
 	}
-	if m := unexpanded.FindStringSubmatch(plain); m != nil {
-		doubts = append(doubts, doubt{patterns: tails(m[2]), advice: fmt.Sprintf("nothing has expanded %s, so write the path", m[1])})
+	choices := []string{plain}
+	if combinations(plain) > 1 && checkCost(plain) == nil {
+		choices = Choices(plain)
+	}
+	for _, choice := range choices {
+		if m := unexpanded.FindStringSubmatch(choice); m != nil {
+			advice := fmt.Sprintf("nothing has expanded %s, so write the path", m[1])
+			doubts = append(doubts, doubt{patterns: tails(m[2]), inChoice: len(choices) > 1, advice: advice})
+		}
 	}
 	if parts := gluedFlag.Split(plain, -1); len(parts) > 1 {
 		doubts = append(doubts, doubt{patterns: parts, advice: "write only that, and a blank before any flag"})
@@ -125,7 +132,7 @@ func NewTrial(rules List, add func(*Rule, string) error) *Trial {
 				other := &Rule{Text: Plain(pattern), Optional: true, observes: true}
 				matchesAll := strings.Trim(other.Text, "*/") == "" // as the first part of `*,v`
 				hasRoom := len(t.Rules)+len(d.meant) < len(rules)+maxOtherReadings
-				if !rule.Optional && !matchesAll && hasRoom && budget.Take(other.Text) == nil && add(other, other.Text) == nil {
+				if !rule.Optional && !matchesAll && hasRoom && budget.Take(other.Text) == nil && addWithChoices(other, add) == nil {
 					d.meant = append(d.meant, other)
 				}
 			}
@@ -139,6 +146,15 @@ func NewTrial(rules List, add func(*Rule, string) error) *Trial {
 		return nil
 	}
 	return t
+}
+
+func addWithChoices(rule *Rule, add func(*Rule, string) error) error {
+	for _, pattern := range WithChoices(rule.Text) {
+		if err := add(rule, pattern); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Settled reports whether the rest of the walk can change nothing, because each exclusion has matched.

@@ -72,8 +72,10 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 			}
 		}
 	}
-	if err := try(t, "{envs, *.keep}", tree...); err == nil {
-		t.Error("a blank in a choice passes")
+	for _, pattern := range []string{"{envs, *.keep}", "{/v, /ann/envs}", "{/v,/ann/envs},*.gone", "{v,$SCRATCH/ann/envs}"} {
+		if err := try(t, pattern, tree...); err == nil {
+			t.Errorf("the slip in %q passes", pattern)
+		}
 	}
 	if err := try(t, "keep.list", "ann/envs", "ann/keep.list"); err != nil {
 		t.Errorf("a pattern that matches: %v", err)

@@ -44,10 +44,8 @@ func Parse(patterns []string) (list List, _ error) {
 			return nil, err
 		}
 		rule := &Rule{Text: text}
-		for _, pattern := range WithChoices(text) {
-			if err := rule.Add(pattern); err != nil {
-				return nil, err
-			}
+		if err := addWithChoices(rule, (*Rule).Add); err != nil {
+			return nil, err
 		}
 		list = append(list, rule)
 	}

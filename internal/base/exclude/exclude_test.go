@@ -105,14 +105,16 @@ func TestOnlyPatternsWithoutAMatchAreReported(t *testing.T) {
 }
 
 func TestAChoiceMayBeginOrEndWithASlash(t *testing.T) {
-	for _, pattern := range []string{"{/a,/b}", "{a/,b/}", "/{b,a/}", "{b,/a}"} {
+	for _, pattern := range []string{"{/a,/b}", "{a/,b/}", "/{b,a/}", "{b,/a}", `{/a,/my\ b\,c}`} {
 		l, err := Parse([]string{pattern})
 		must(t, err)
 		if !has(l, "a", true) || has(l, "c", true) {
 			t.Errorf("%q must exclude a, and not c", pattern)
 		}
 	}
-	if _, err := Parse([]string{"/s/{/a,/b}"}); err == nil {
-		t.Error("choices with an empty name are accepted")
+	for _, pattern := range []string{"/s/{/a,/b}", "{./a,./b}"} {
+		if _, err := Parse([]string{pattern}); err == nil {
+			t.Errorf("%q is accepted, although its choices cannot match", pattern)
+		}
 	}
 }

@@ -40,17 +40,19 @@ func (p formerPattern) matches(name, path string, isDir bool) bool {
 var slashBesideChoice = regexp.MustCompile(`[{,]/|/[,}]`)
 
 // WithChoices returns a pattern, followed by the choices that a formerPattern would miss. A slash at either end of a
-// pattern has a meaning of its own, which {/a,/b} and {a/,b/} get only once they are expanded, as by a shell.
+// pattern has a meaning of its own, which {/a,/b} and {a/,b/} get only once they are expanded, as by a shell. A
+// choice that can never match is there too, so that Add refuses it.
 func WithChoices(pattern string) []string {
 	patterns := []string{pattern}
-	if !slashBesideChoice.MatchString(pattern) || checkCost(pattern) != nil {
+	bare := Bare(pattern)
+	if combinations(bare) == 1 || checkCost(bare) != nil {
 		return patterns
 	}
-	bare := Bare(pattern)
-	for _, choice := range choicesOf(bare) {
+	mayMoveEnds := slashBesideChoice.MatchString(bare) // an empty choice does not count
+	for _, choice := range Choices(bare) {
 		sameEnds := strings.HasPrefix(choice, "/") == strings.HasPrefix(bare, "/") &&
 			strings.HasSuffix(choice, "/") == strings.HasSuffix(bare, "/")
-		if choice != "" && (!sameEnds || strings.Contains(choice, "//")) {
+		if choice != "" && (mayMoveEnds && !sameEnds || checkForm("- "+choice) != nil) {
 			patterns = append(patterns, choice)
 		}
 	}

@@ -163,7 +163,7 @@ func (c *checker) fault(pattern string) string {
 		return c.faultOfChoices(pattern, slices.DeleteFunc(WithChoices(pattern), func(choice string) bool { return !path.IsAbs(choice) }))
 	}
 	fixed, rest := splitAtWildcard(pattern)
-	if choices := choicesOf(pattern); len(choices) > 1 && !c.find(path.Join(fixed, rest[0])).Exists {
+	if choices := Choices(pattern); len(choices) > 1 && !c.find(path.Join(fixed, rest[0])).Exists {
 		return c.faultOfChoices(pattern, choices)
 	}
 	return cmp.Or(c.faultOfPath(pattern), c.faultOfOddName(pattern))

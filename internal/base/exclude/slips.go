@@ -11,7 +11,10 @@ import (
 // These checks are for what need not exist: a name at the top, a choice, and all that follows a wildcard. They
 // refuse an exclusion only if the tree shows what its author meant.
 
-var innermostChoice = regexp.MustCompile(`\{([^{}]*)\}`)
+var (
+	innermostChoice = regexp.MustCompile(`\{([^{}]*)\}`)
+	escapedByte     = regexp.MustCompile(`\\[\\{},]`)
+)
 
 // faultOfJoined finds a second path in a pattern, as in A,/B.
 func (c *checker) faultOfJoined(pattern string) string {
@@ -43,7 +46,7 @@ func (c *checker) faultOfOddName(pattern string) string {
 	if dir := c.find(fixed); !dir.Exists || dir.Place == Elsewhere {
 		return ""
 	}
-	for _, name := range []string{rest[0], strings.ReplaceAll(rest[0], `\`, ""), choicesOf(rest[0])[0]} {
+	for _, name := range []string{rest[0], strings.ReplaceAll(rest[0], `\`, ""), Choices(rest[0])[0]} {
 		if c.find(path.Join(fixed, name)).Exists {
 			return ""
 		}
@@ -83,16 +86,19 @@ func (c *checker) faultOfChoices(pattern string, choices []string) string {
 	return ""
 }
 
-// choicesOf leaves a pattern with a backslash as it is, since the limits do not count escaped braces.
-func choicesOf(name string) (names []string) {
-	at := innermostChoice.FindStringSubmatchIndex(name)
-	if at == nil || strings.Contains(name, `\`) {
-		return []string{name}
+// Choices expands each {A,B} of a pattern that Parse has accepted.
+func Choices(pattern string) (patterns []string) {
+	masked := escapedByte.ReplaceAllString(pattern, "__")
+	at := innermostChoice.FindStringSubmatchIndex(masked)
+	if at == nil {
+		return []string{pattern}
 	}
-	for choice := range strings.SplitSeq(name[at[2]:at[3]], ",") {
-		names = append(names, choicesOf(name[:at[0]]+choice+name[at[1]:])...)
+	start := at[2]
+	for choice := range strings.SplitSeq(masked[at[2]:at[3]], ",") {
+		patterns = append(patterns, Choices(pattern[:at[0]]+pattern[start:start+len(choice)]+pattern[at[1]:])...)
+		start += len(choice) + 1
 	}
-	return names
+	return patterns
 }
 
 // faultOfMatchedLinks refuses a pattern such as /scratch/*/envs if it names, through a link in dir, an entry

@@ -31,6 +31,15 @@ func CheckPath(name string) error {
 	return nil
 }
 
+// CheckSubdir refuses a directory to mount that its user has meant from the working directory.
+func CheckSubdir(name string) error {
+	if (name == "." || strings.HasPrefix(name, "./")) && worksOnAMount() {
+		return fmt.Errorf("--subdir %q would count from the root of the file system, and not from the working directory: "+
+			"begin the path with a slash", name)
+	}
+	return nil
+}
+
 // worksOnAMount is also true if the working directory is not known.
 func worksOnAMount() bool {
 	dir, err := os.Readlink("/proc/self/cwd")

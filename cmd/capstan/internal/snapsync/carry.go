@@ -39,7 +39,11 @@ func (r *round) carrySnapshots(next Snapshot) error {
 		if err := cmp.Or(takenErr, carrierErr); err != nil {
 			return err
 		}
-		if taken == "" || taken == wanted[s.Name] || cmp.Or(carrier, r.pair) != r.pair {
+		isOther := taken != "" && taken != wanted[s.Name]
+		if !isOther || cmp.Or(carrier, history(targets).pairAfter(s), r.pair) != r.pair {
+			if isOther && wanted[s.Name] != "" {
+				r.checkNamesake(s)
+			}
 			delete(wanted, s.Name)
 			room--
 			continue
@@ -63,6 +67,19 @@ func (r *round) carrySnapshots(next Snapshot) error {
 		}
 	}
 	return nil
+}
+
+// checkNamesake reports that a copy from another source has the name of one of this source's snapshots, unless that
+// snapshot is a copy of it, as after a switch.
+func (r *round) checkNamesake(kept Snapshot) {
+	original, err := r.source.noteOf(kept, carriedNote)
+	if err == nil && original != kept.Created.Format(time.RFC3339Nano) {
+		err = errors.New("this copy from an earlier source has the name of a snapshot of the source: delete it, so that the snapshot is copied")
+	}
+	if err != nil {
+		r.leftOut++
+		r.OnFailure(kept.Path, err)
+	}
 }
 
 func (r *round) carry(s Snapshot, taken string) error {

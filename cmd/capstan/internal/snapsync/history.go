@@ -41,6 +41,16 @@ func (h history) received(pair string) history {
 	return h.where(func(n mirrorname.Name) bool { return n.Kind == mirrorname.Received && cmp.Or(pair, n.Pair) == n.Pair })
 }
 
+// pairAfter returns the pair of the first round that the target has received after a snapshot, or "".
+func (h history) pairAfter(s Snapshot) string {
+	for _, round := range h.received("") {
+		if round.ID > s.ID {
+			return mirrorname.Parse(round.Name).Pair
+		}
+	}
+	return ""
+}
+
 // sent returns the rounds of a pair whose source this is. Version 0.3.0 named them like received ones.
 func (h history) sent(pair string) history {
 	return h.where(func(n mirrorname.Name) bool { return n.Pair == pair && n.Kind != mirrorname.Promoted })

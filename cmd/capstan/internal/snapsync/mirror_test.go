@@ -343,6 +343,13 @@ func TestMirrorCarriesSnapshotsOnRequest(t *testing.T) {
 	mustRound(t, m)
 	mustRound(t, m)
 	clustertest.Expect(t, m.Target+"/.snap/tuesday", files{"changed": "tuesday", "added/file": "3", "renamed/file": "2"})
+
+	clustertest.Snapshot(t, m.Source, "tuesday")
+	m.Overwrite = false
+	m.OnFailure = func(string, error) {}
+	if _, err := m.Round(t.Context()); !errors.Is(err, ErrIncomplete) {
+		t.Errorf("a round that leaves out the new source's tuesday: %v", err)
+	}
 }
 
 func TestMirrorFollowsRandomChanges(t *testing.T) {

@@ -48,7 +48,10 @@ func (r *run) settleDoubts() error {
 		}
 		inFileSystem := localmount.PathInFileSystem(dir)
 		for _, rule := range r.exclusions {
-			doubtBase(rule, absolute, inFileSystem)
+			pattern := exclude.Bare(rule.Text)
+			for _, choice := range slices.Compact(append([]string{pattern}, exclude.Choices(pattern)...)) {
+				doubtBase(rule, choice, absolute, inFileSystem)
+			}
 		}
 	}
 	trial := exclude.NewTrial(r.exclusions, (*exclude.Rule).Add)
@@ -62,9 +65,8 @@ func (r *run) settleDoubts() error {
 	return cmp.Or((&planner{verifier: verifier{run: walk}}).planTree(), trial.Verdict())
 }
 
-// doubtBase considers that a rule begins with a path of a tree's top, or with its last names, as it would for tar.
-func doubtBase(rule *exclude.Rule, top, inFileSystem string) {
-	pattern := exclude.Bare(rule.Text)
+// doubtBase considers that a pattern of a rule begins with a path of a tree's top, or with its last names, as it would for tar.
+func doubtBase(rule *exclude.Rule, pattern, top, inFileSystem string) {
 	for i := 1; i < len(pattern)-1; i++ {
 		above := pattern[:i]
 		if pattern[i] == '/' && (strings.HasSuffix(top, path.Join("/", above)) || above == inFileSystem || sameDirectory(above, top)) {

@@ -134,6 +134,8 @@ func TestAnExclusionThatBeginsWithTheSourceStopsADeletion(t *testing.T) {
 		err = (&Copy{Source: name, Destination: dst, Jobs: 1, Exclude: []string{name + pattern}}).Run(t.Context())
 		errtest.Contains(t, err, `but "`+pattern+`" would`)
 	}
+	err = (&Copy{Source: name, Destination: dst, Jobs: 1, Delete: true, Exclude: []string{"{" + name + "/keep,gone}"}}).Run(t.Context())
+	errtest.Contains(t, err, `but "/keep" would`)
 	mustRun(t, &Copy{Source: name, Destination: dst, Delete: true, Exclude: []string{name + "/absent", "/keep"}})
 }
 

@@ -1,6 +1,8 @@
 package localmount
 
 import (
+	"cmp"
+	"context"
 	"path/filepath"
 	"strings"
 
@@ -48,8 +50,7 @@ func PlaceOf(dir string) Place {
 	if !m.isCapstan() {
 		return Place{m.Dev, filepath.Join(m.Root, strings.TrimPrefix(dir, m.Point))}
 	}
-	live, snapshot, _ := strings.Cut(dir+"/", "/"+wire.SnapDirName+"/")
-	_, below, _ := strings.Cut(snapshot, "/")
+	live, below := cutSnapshot(dir)
 	if cluster, top := xattrOf(live+"/", clusterXattr), PathInFileSystem(live+"/"); cluster != "" && top != "" {
 		return Place{cluster, filepath.Join(top, below)}
 	}
@@ -73,11 +74,38 @@ func LivePlaceOf(dir, live string) Place {
 			place = Place{cluster, filepath.Join(top, strings.TrimPrefix(dir, at))}
 		}
 	}
-	return place
+	return cmp.Or(placeBySubdir(cluster, dir), place)
+}
+
+// placeBySubdir also works if the mount's root has been deleted from the live tree. Only the mount's owner can ask
+// for its subdirectory, and a bind mount shows another.
+func placeBySubdir(cluster, dir string) Place {
+	var status struct{ Spec struct{ Subdir string } }
+	m, err := Containing(dir)
+	if err != nil || m.Root != "/" {
+		return Place{}
+	}
+	if Ask(context.Background(), ControlSocket(m.Dev), "status", &status) != nil || status.Spec.Subdir == "" {
+		return Place{}
+	}
+	above, below := cutSnapshot(filepath.Join("/", status.Spec.Subdir, strings.TrimPrefix(dir, m.Point)))
+	return Place{cluster, filepath.Join("/", above, below)}
+}
+
+// cutSnapshot returns the parts of a path around .snap/NAME.
+func cutSnapshot(dir string) (above, below string) {
+	above, snapshot, _ := strings.Cut(dir+"/", "/"+wire.SnapDirName+"/")
+	_, below, _ = strings.Cut(snapshot, "/")
+	return above, below
 }
 
 // Below reports whether p lies below another place, and is not that place itself.
 func (p Place) Below(outer Place) bool {
 	return p != Place{} && p != outer && p.fileSystem == outer.fileSystem &&
 		strings.HasPrefix(p.path, strings.TrimSuffix(outer.path, "/")+"/")
+}
+
+// From returns the path of p from a place that it lies Below.
+func (p Place) From(outer Place) string {
+	return strings.TrimPrefix(p.path, strings.TrimSuffix(outer.path, "/")+"/")
 }
