@@ -14,16 +14,21 @@ import (
 const sharersPrelude = `
 import ctypes, fcntl, mmap, os, socket, struct, threading
 libc = ctypes.CDLL(None)
-def daemon():
+def daemon(main_thread_ends=False):
     ours, its = socket.socketpair()
     if os.fork() == 0:
         os.setsid(), ours.close()
-        if os.fork() == 0:
+        def serve():
             while line := its.recv(999):
                 try:
                     eval(line), its.send(b"done")
                 except OSError as e:
                     its.send(e.strerror.encode())
+            os._exit(0)
+        if os.fork() == 0:
+            if main_thread_ends:
+                threading.Thread(target=serve).start(), libc.syscall({"x86_64": 60, "aarch64": 93}[os.uname().machine], 0)
+            serve()
         os._exit(0)
     os.wait(), its.close()
     return lambda line: (ours.send(line.encode()), print(ours.recv(999)))
@@ -63,6 +68,18 @@ func TestALostLockGoesByTheOpenFile(t *testing.T) {
 			lose()
 			starter(`holder("change()")`, ioError)
 			reader("change()", "ok")
+		},
+		"the daemon's main thread has ended": func(_ *testing.T, starter, _ program, lose func()) {
+			starter(`f = flocked(); holder = daemon(main_thread_ends=True); os.close(f)`, "ok")
+			lose()
+			starter(`holder("change()")`, ioError)
+		},
+		"a stranger maps a file after the holder": func(_ *testing.T, holder, stranger program, lose func()) {
+			holder(`flocked()`, "ok")
+			lose()
+			holder(`pages = mmap.mmap(os.open("data", os.O_RDWR), 4)`, "ok")
+			stranger(`later = mmap.mmap(os.open("data", os.O_RDWR), 4)`, "ok")
+			holder(`pages[:] = b"late"; pages.flush()`, ioError)
 		},
 		"a stranger is a daemon too": func(_ *testing.T, starter, other program, lose func()) {
 			starter(`f = flocked(); holder = daemon(); os.close(f)`, "ok")

@@ -28,9 +28,9 @@ type script struct {
 
 // scriptCall says what a call has done to which file.
 type scriptCall struct {
-	file            *file
-	deletes, writes bool
-	makes           string // a name
+	file    *file
+	deletes bool
+	makes   string // a name
 }
 
 // nextMaker counts the calls from call i to the next that makes its name, or returns -1.
@@ -38,21 +38,12 @@ func (s *script) nextMaker(i int) int {
 	return slices.IndexFunc(s.calls[i:], func(c scriptCall) bool { return c.makes == s.names[i][0] })
 }
 
-// keptBefore returns how many calls a return keeps if one conflicts. The deletion of an older file, or of its new
-// version, counts as a conflict if that would cost the next version, or if the next version is still open.
+// keptBefore returns how many calls a return keeps if one conflicts. An earlier deletion of an older file counts as
+// a conflict if its name is used again.
 func (s *script) keptBefore(conflict int, older map[*file]bool) int {
-	guarded := maps.Clone(older)
 	for i, call := range s.calls[:conflict] {
-		next := s.nextMaker(i)
-		if !call.deletes || !guarded[call.file] || next < 0 {
-			continue
-		}
-		heir := s.calls[i+next].file
-		guarded[heir] = true
-		addsTo := func(c scriptCall) bool { return c.writes && c.file == heir }
-		isOpen := conflict < len(s.calls) && !slices.ContainsFunc(s.calls, func(c scriptCall) bool { return c.deletes && c.file == heir })
-		if i+next >= conflict || slices.ContainsFunc(s.calls[conflict:], addsTo) || isOpen {
-			return s.keptBefore(i, older)
+		if conflict < len(s.calls) && call.deletes && older[call.file] && s.nextMaker(i) >= 0 {
+			return i
 		}
 	}
 	return conflict
@@ -83,7 +74,6 @@ func (s *script) step() (err error) {
 		data := fmt.Appendf(nil, "call %d.", len(s.names))
 		err = s.open[name].write(data, uint64(len(tree[name])))
 		tree[name] = slices.Concat(tree[name], data)
-		call.writes = true
 	}
 	s.trees = append(s.trees, tree)
 	s.names = append(s.names, changed)

@@ -23,6 +23,10 @@ var removals = map[string]func(o outage, between func() error) error{
 		return errors.Join(o.away.remove("d/sub/f"), o.away.writeFile("d/sub/f", []byte("old")), o.away.remove("d/sub/f"),
 			between(), o.away.writeFile("d/sub/f", []byte("new")))
 	},
+	"placeholder": func(o outage, between func() error) error {
+		return errors.Join(o.away.remove("d/sub/f"), o.away.writeFile("d/sub/f", nil), o.away.rename("d/sub/f", "d/sub/other"),
+			between(), o.away.writeFile("d/sub/f", []byte("new")))
+	},
 	"early rename": func(o outage, between func() error) error {
 		f := o.mustOpen(o.away, "d/sub/tmp")
 		return errors.Join(o.away.rename("d/sub/tmp", "d/sub/f"), between(), f.write([]byte("new"), 0), f.close())

@@ -77,11 +77,29 @@ func UserInNamespace(thread, uid uint32) uint32 {
 	return uid
 }
 
+// LiveThread returns a thread through which /proc shows the files and mappings of a process. That is the main
+// thread, unless it has ended before the others.
+func LiveThread(pid uint32) uint32 {
+	if !strings.HasPrefix(readStatus(pid)("State"), "Z") {
+		return pid
+	}
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	if err != nil { // the others have ended too
+		return pid
+	}
+	for _, entry := range threads {
+		if thread, err := strconv.ParseUint(entry.Name(), 10, 32); err == nil && uint32(thread) != pid {
+			return uint32(thread)
+		}
+	}
+	return pid
+}
+
 func readProcess(thread uint32) process {
 	field := readStatus(thread)
 	pid, pidErr := strconv.ParseUint(field("Tgid"), 10, 32)
 	parent, parentErr := strconv.ParseUint(field("PPid"), 10, 32)
-	if pidErr != nil || parentErr != nil || strings.HasPrefix(field("State"), "Z") {
+	if pidErr != nil || parentErr != nil || strings.HasPrefix(field("State"), "Z") && field("Threads") == "1" {
 		return process{}
 	}
 	return process{pid: uint32(pid), parent: uint32(parent), session: sessionOf(thread), group: groupOf(thread),

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -67,7 +68,7 @@ func rightsOf(link string) uint32 {
 // descriptors gets more time for as long as the listing advances.
 func descriptorsOf(pid uint32, mount *mountstate.State) (found []descriptor) {
 	const batch = 1024
-	dir := fmt.Sprintf("/proc/%d/fd/", pid)
+	dir := fmt.Sprintf("/proc/%d/fd/", author.LiveThread(pid))
 	names, _ := inTime(func() []string { return namesIn(dir) })
 	for some := range slices.Chunk(names, batch) {
 		more, finished := inTime(func() []descriptor { return onDevice(pid, dir, some, mount) })
@@ -128,7 +129,8 @@ func describe(descriptors []descriptor) (all []description) {
 func sameDescription(a, b descriptor) bool {
 	const kcmpFile = 0
 	same, _ := inTime(func() bool {
-		order, _, errno := unix.Syscall6(unix.SYS_KCMP, uintptr(a.pid), uintptr(b.pid), kcmpFile, uintptr(a.fd), uintptr(b.fd), 0)
+		first, second := author.LiveThread(a.pid), author.LiveThread(b.pid)
+		order, _, errno := unix.Syscall6(unix.SYS_KCMP, uintptr(first), uintptr(second), kcmpFile, uintptr(a.fd), uintptr(b.fd), 0)
 		return errno == 0 && order == 0
 	})
 	return same

@@ -26,18 +26,42 @@ func (r *Registry) GuardsPages(ino wire.Ino) bool {
 	var search Search
 	for _, l := range r.all() {
 		isMapped, writable := r.writableFilesOf(l, &search)[ino]
-		if isMapped || writable && r.mayHaveMappedSince(l, ino, &search) {
+		_, known := l.mappedSince.Load(ino)
+		if isMapped || known || (writable || r.hasGainedSince(l, ino, &search)) && r.mayHaveMappedSince(l, ino, &search) {
 			return true
 		}
 	}
 	return false
 }
 
-// mayHaveMappedSince decides for a file that a holder had only open at the loss. A holder's stores are written
+// hasGainedSince reports whether a holder has opened or received a file for stores since the loss. The kernel
+// may write those stores back through another program's handle.
+func (r *Registry) hasGainedSince(l *lostLock, ino wire.Ino, search *Search) bool {
+	if r.state == nil {
+		return false
+	}
+	holders := r.holdersOf(l, search)
+	search.readHandles(r.state)
+	// Only the handle is left of a mapping that is ending.
+	isHolders := func(h handle) bool {
+		return h.rights == mayRead|mayWrite && h.Opener != 0 && search.openedUnder(h, holders)
+	}
+	if slices.ContainsFunc(search.handles[ino], isHolders) {
+		return true
+	}
+	for pid := range search.withDescendants(holders) {
+		if _, writable := search.writableFiles(pid, r.state)[ino]; writable {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveMappedSince decides for a file that a holder had not mapped at the loss. A holder's stores are written
 // back while it has the mapping, or while it waits for the end of the mapping. A yes is final, since the stores
 // stay in the kernel's pages.
 func (r *Registry) mayHaveMappedSince(l *lostLock, ino wire.Ino, search *Search) bool {
-	if _, known := l.mappedSince.Load(ino); known || !unmapWaits() {
+	if !unmapWaits() {
 		return true
 	}
 	// mprotect can make any shared mapping of a writable open file take stores.
@@ -71,7 +95,7 @@ func (r *Registry) AnyMapping(search *Search) bool {
 	return false
 }
 
-// writableFilesOf says of each file whether it is mapped already. It examines the holders only once. What they open later has them as its opener.
+// writableFilesOf says of each file whether it is mapped already. It examines the holders only once.
 func (r *Registry) writableFilesOf(l *lostLock, search *Search) map[wire.Ino]bool {
 	r.mu.Lock()
 	files := l.writable
@@ -172,12 +196,13 @@ type mappedRange struct {
 }
 
 func mappingsOf(pid uint32, mount *mountstate.State) (found []mappedRange, visible bool) {
+	thread := author.LiveThread(pid)
 	type listing struct {
 		text []byte
 		err  error
 	}
 	maps, finished := inTime(func() listing {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", thread))
 		return listing{text, err}
 	})
 	if pid == 0 || !finished || errors.Is(maps.err, fs.ErrPermission) { // any other error says that it has ended
@@ -199,7 +224,7 @@ func mappingsOf(pid uint32, mount *mountstate.State) (found []mappedRange, visib
 			d := descriptor{pid: pid, fd: mapping, ino: mount.InoOf(ino), rights: unknownRights}
 			shared := strings.HasSuffix(protection, "s")
 			found = append(found, mappedRange{descriptor: d, shared: shared, forStores: shared && strings.Contains(protection, "w")})
-			links = append(links, fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, start, end))
+			links = append(links, fmt.Sprintf("/proc/%d/map_files/%x-%x", thread, start, end))
 		}
 	}
 	if len(links) == 0 {

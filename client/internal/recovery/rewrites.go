@@ -15,7 +15,9 @@ import (
 type rewrite struct {
 	maker *strandedChange // gives the name to the new version; after a truncation it is the truncation itself
 	file  wire.Ino
-	open  bool // the file is open for writing, so more may be on its way
+	// whole says that a rename has replaced the old version by a file that is closed. Otherwise any later change of the
+	// program may belong to the new version, since the first use of the name may be a test or a placeholder.
+	whole bool
 }
 
 // rewrites has the removals that destroy an older file, or the new version of one, and that later changes need.
@@ -27,7 +29,8 @@ func (r *reclaim) findRewrites(steps []step, last *lastDeletions) rewrites {
 	add := func(removal, maker *strandedChange) {
 		file := maker.subject()
 		in := r.Inodes.Get(file)
-		found[removal] = rewrite{maker: maker, file: file, open: in != nil && in.Use.Opens().Write > 0}
+		isClosed := in == nil || in.Use.Opens().Write == 0
+		found[removal] = rewrite{maker: maker, file: file, whole: removal.call.Req.Op == wire.OpRename && isClosed}
 		heirs[file] = true
 	}
 	for _, s := range steps {
@@ -69,10 +72,11 @@ func (r *reclaim) losesNewVersion(removal *strandedChange, all rewrites) bool {
 	if !found || w.maker == nil {
 		return found && r.firstLoss != 0
 	}
-	by, at := w.maker.call.Author()
-	if w.open {
+	remover, _ := removal.call.Author()
+	maker, at := w.maker.call.Author()
+	if !w.whole {
 		at = author.Last
 	}
 	f := r.files[r.Inodes.Get(w.file)]
-	return r.isCut(by, at) || f != nil && (f.lost || slices.ContainsFunc(f.runs, r.covers))
+	return r.isCut(remover, at) || r.isCut(maker, at) || f != nil && (f.lost || slices.ContainsFunc(f.runs, r.covers))
 }
