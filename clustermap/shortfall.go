@@ -28,16 +28,22 @@ func OSDNames(ids []wire.OSDID) string {
 }
 
 // ShortfallWithout finds a PG that has a holder among givenUp, and that cannot spare its holders among
-// givenUp and absent together.
+// givenUp and absent together. An OSD that is out or draining counts as a holder of every PG, because the map does
+// not say whether its shards have found another place.
 func (m *OSDMap) ShortfallWithout(givenUp, absent []wire.OSDID) (_ Shortfall, found bool) {
 	isGivenUp := func(id wire.OSDID) bool { return slices.Contains(givenUp, id) }
 	remains := func(id wire.OSDID) bool { return !isGivenUp(id) && !slices.Contains(absent, id) }
+	takesData := map[wire.OSDID]bool{}
+	for _, d := range m.DataDevices("") {
+		takesData[wire.OSDID(d.ID)] = true
+	}
+	leaving := slices.DeleteFunc(m.OSDIDs(), func(id wire.OSDID) bool { return takesData[id] || remains(id) })
 	for _, pg := range m.PGIDs() {
 		pool := m.Pools[pg.Pool]
 		if !pool.Coding.Used() {
 			continue
 		}
-		lacking := slices.DeleteFunc(m.Holders(pg), remains)
+		lacking := append(slices.DeleteFunc(m.Holders(pg), remains), leaving...)
 		if len(lacking) > pool.Coding.M && slices.ContainsFunc(lacking, isGivenUp) {
 			slices.Sort(lacking)
 			return Shortfall{Pool: pool, Holders: lacking}, true

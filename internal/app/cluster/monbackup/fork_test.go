@@ -185,6 +185,13 @@ func TestARestoreReadmitsNoMoreHoldersThanAPoolCanSpare(t *testing.T) {
 	if err := r.CheckShards(m); err == nil || !strings.Contains(err.Error(), "--without osd.0,osd.1 --force") {
 		t.Errorf("with two images: %v", err)
 	}
+	out := m.Clone()
+	o := out.OSDs[0]
+	o.In = false
+	out.OSDs[0] = o
+	if err := r.CheckShards(out); err == nil {
+		t.Error("two images are accepted if one OSD is out")
+	}
 }
 
 // The operator has readmitted osd.2 while it was stopped, to copy the files of the monitors' history.
