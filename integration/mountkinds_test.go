@@ -68,6 +68,19 @@ func TestASquashedKeyLeavesRootsFilesToTheRank(t *testing.T) {
 		test $(stat -c %a wheel) = 755; sync -f .`)
 }
 
+// The mount leaves a group's member to the kernel's check, but nobody whom root's group or capabilities would admit.
+func TestASquashedKeyAdmitsNoUserByRootsRights(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	sh(t, c.Mount(), `touch team wheel acl; chmod 640 *; chown 4200:4300 team acl; chown 4200:0 wheel; setfacl -m g:0:r acl`)
+	mnt := c.Mount("--conf", createKey(c, "squashed", "--root-squash"), "-o", "allow_other")
+	const user = "setpriv --reuid 1000 --regid 1000 "
+	sh(t, mnt, user+"--groups 0,4300 cat team acl")
+	for _, reader := range []string{"--groups 0 cat wheel", "--groups 0 cat acl",
+		"--clear-groups --inh-caps +dac_override --ambient-caps +dac_override cat team"} {
+		shellIn(t, mnt, "Permission denied", user+reader)
+	}
+}
+
 func TestAsyncOperationsSurviveACrashOfTheMountProcess(t *testing.T) {
 	s := newSurvivor(t, "-o", "restart")
 	const publish = `cd $1; for i in $(seq $2 $3); do echo $i >new; mv new current; mkdir $i; ln -s current $i/link; done`

@@ -78,6 +78,13 @@ func (o *Op) Rootless() bool {
 	return o.squashed && o.hostUID != 0 && o.hostGID != 0 && perm.Rootless(o.PID)
 }
 
+// UnchangedBySquash reports whether Squash has taken nothing that counts for f from a thread, so that the kernel's
+// check stands. It spares the members of a group the read of /proc that would show their groups.
+func (o *Op) UnchangedBySquash(f perm.File) bool {
+	return o.squashed && o.Thread && o.Idmapped == nil && o.hostUID != 0 && o.hostGID != 0 && !f.NamesGroup(0) &&
+		perm.Unprivileged(o.PID)
+}
+
 // MayActForOverlay reports whether overlayfs may be changing f for a rootless container. It does so with the
 // capabilities of whoever has mounted it, which the thread itself may have dropped.
 func (o *Op) MayActForOverlay(f perm.File) bool {

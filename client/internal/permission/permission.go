@@ -158,6 +158,9 @@ func Access(o *op.Op, f perm.File, want perm.Access) error {
 
 // Squashed checks rights that the kernel may have granted by root's privileges.
 func Squashed(o *op.Op, f perm.File, want perm.Access) error {
+	if perm.Assumed(o.UID, o.GID).MayInAnyGroup(want, f) || o.UnchangedBySquash(f) {
+		return nil
+	}
 	if err := Access(o, f, want); err != nil && !o.Rootless() {
 		return err
 	}

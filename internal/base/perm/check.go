@@ -69,10 +69,24 @@ func (c Creds) mayByMode(want Access, f File) bool {
 	return want.within(f.Mode)
 }
 
+// The encoding of an ACL.
+const (
+	headerBytes, entryBytes           = 4, 8
+	tagUser, tagOwningGroup, tagGroup = 2, 4, 8
+)
+
+// NamesGroup reports whether being in a group can change a caller's rights to f.
+func (f File) NamesGroup(gid uint32) bool {
+	for at := headerBytes; at+entryBytes <= len(f.ACL); at += entryBytes {
+		if binary.LittleEndian.Uint16(f.ACL[at:]) == tagGroup && binary.LittleEndian.Uint32(f.ACL[at+4:]) == gid {
+			return true
+		}
+	}
+	return f.GID == gid
+}
+
 // mayByACL decides for a caller who is not the owner. The mode mirrors the mask and "other".
 func (c Creds) mayByACL(want Access, f File) bool {
-	const headerBytes, entryBytes = 4, 8
-	const tagUser, tagOwningGroup, tagGroup = 2, 4, 8
 	member := false
 	for at := headerBytes; at+entryBytes <= len(f.ACL); at += entryBytes {
 		tag, id := binary.LittleEndian.Uint16(f.ACL[at:]), binary.LittleEndian.Uint32(f.ACL[at+4:])

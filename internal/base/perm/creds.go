@@ -56,6 +56,13 @@ func OfThread(tid, uid, gid uint32) Creds {
 	return c
 }
 
+// Unprivileged reports whether a thread is known to have no capability in effect. It does not read /proc.
+func Unprivileged(tid uint32) bool {
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3, Pid: int32(tid)}
+	var sets [2]unix.CapUserData
+	return tid != 0 && unix.Capget(&header, &sets[0]) == nil && sets[0].Effective|sets[1].Effective == 0
+}
+
 // noID is the id of nobody, not even of the user nobody.
 const noID = ^uint32(0)
 
