@@ -56,10 +56,10 @@ func (r *reclaim) findRewrites(steps []step, last *lastDeletions) rewrites {
 
 // subject returns the inode that a change makes, moves, links or truncates.
 func (ch *strandedChange) subject() wire.Ino {
-	switch req := ch.call.Req; {
-	case req.Op == wire.OpSetattr:
+	switch req := ch.call.Req; req.Op {
+	case wire.OpSetattr:
 		return req.Ino
-	case req.Op == wire.OpLink:
+	case wire.OpLink:
 		return req.Other
 	default:
 		return req.GivenIno
