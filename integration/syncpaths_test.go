@@ -13,7 +13,9 @@ func TestSyncCommandsTakeAnyPathAndSpelling(t *testing.T) {
 	must(t, os.Chmod(s.mnt, 0o777))
 	shell := userShell(t, s.mnt, "2001")
 	shell("mkfifo fifo && seq 9999 >original && sync -f . fifo", "ok")
-	check := func(name, line, want string) { t.Run(name, func(t *testing.T) { startInterpreter(t, s.mnt, "bash")(line, want) }) }
+	check := func(name, line, want string) {
+		t.Run(name, func(t *testing.T) { startInterpreter(t, s.mnt, "bash")(line, want) })
+	}
 	check("capstan sync of a FIFO", "timeout -s KILL 20 "+programForUsers(t)+" sync fifo", "ok")
 	shell("cat original >copy", "ok")
 	s.crashWithLoss(t)
