@@ -40,7 +40,16 @@ func finish(ctx context.Context, socket string, warn func(error)) error {
 	if err != nil {
 		return err
 	}
-	isUsed := func(point string) bool { return len(usersOf(point)) > 0 }
+	isUsed := func(point string) bool {
+		if len(usersOf(point)) > 0 {
+			return true
+		}
+		stopping, err := hasStoppingServices(ctx, point)
+		if err != nil {
+			warn(err)
+		}
+		return stopping
+	}
 	for end := time.Now().Add(usersPatience); slices.ContainsFunc(points, isUsed) && time.Now().Before(end) && ctx.Err() == nil; {
 		time.Sleep(100 * time.Millisecond)
 	}

@@ -78,6 +78,22 @@ func SystemIsStopping(ctx context.Context) bool {
 	return string(state) == "stopping"
 }
 
+// hasStoppingServices reports whether systemd has yet to stop a service that is ordered after a mount, as by
+// RequiresMountsFor=. Such a service may have no file open, and would write into the bare mountpoint after an unmount.
+func hasStoppingServices(ctx context.Context, point string) (bool, error) {
+	later, err := runProgram(ctx, "systemctl", "show", "--property=Before", "--value", point)
+	if err != nil {
+		return false, err
+	}
+	isService := func(unit string) bool { return strings.HasSuffix(unit, ".service") || strings.HasSuffix(unit, ".scope") }
+	services := slices.DeleteFunc(strings.Fields(string(later)), func(unit string) bool { return !isService(unit) })
+	if len(services) == 0 {
+		return false, nil
+	}
+	jobs, err := runProgram(ctx, "systemctl", append([]string{"show", "--property=Job", "--value", "--"}, services...)...)
+	return err == nil && len(jobs) > 0, err
+}
+
 // OwnScope returns the words to put before a command that must outlive the job or login of this process. It
 // returns none if systemd would not end that command, or cannot help.
 func OwnScope(ctx context.Context) ([]string, error) {
