@@ -85,7 +85,9 @@ func hasStoppingServices(ctx context.Context, point string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	isService := func(unit string) bool { return strings.HasSuffix(unit, ".service") || strings.HasSuffix(unit, ".scope") }
+	isService := func(unit string) bool {
+		return strings.HasSuffix(unit, ".service") || strings.HasSuffix(unit, ".scope")
+	}
 	services := slices.DeleteFunc(strings.Fields(string(later)), func(unit string) bool { return !isService(unit) })
 	if len(services) == 0 {
 		return false, nil
