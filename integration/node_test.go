@@ -82,18 +82,26 @@ func withoutConfiguration(t *testing.T, dir string, args ...string) string {
 func TestWhyUsesTheKeyOfTheMountInWhichAProcessWaits(t *testing.T) {
 	c := harness.Up(t, harness.Args("--secure", "--osds", "1"))
 	other := c.Mount()
-	node := c.Mount("--conf", createKey(c, "node", "--root-squash"))
-	startInterpreter(t, other, "bash")("exec 8>lock && flock 8", "ok")
-	waiter := exec.Command("flock", node+"/lock", "true")
+	node := c.Mount("--conf", createKey(c, "node", "--root-squash"), "-o", "allow_other")
+	startInterpreter(t, other, "bash")("install -d -m 700 -o 1000 home && exec 8>home/lock && flock 8", "ok")
+	waiter := exec.Command("setpriv", "--reuid", "1000", "--regid", "1000", "--clear-groups", "flock", node+"/home/lock", "true")
 	must(t, waiter.Start())
 	t.Cleanup(func() { killAndReap(t, waiter) })
-	for _, subject := range []string{strconv.Itoa(waiter.Process.Pid), node + "/lock"} {
+	for _, subject := range []string{strconv.Itoa(waiter.Process.Pid), node + "/home/lock"} {
 		testkit.Await(t, "why names the wait", func() error {
 			if out := withoutConfiguration(t, "/", "why", subject); !strings.Contains(out, "mount "+node) {
 				return fmt.Errorf("it says %s", out)
 			}
 			return nil
 		})
+	}
+
+	pid := survivor{Cluster: c, mnt: node}.process(t).PID
+	stopProcess(t, pid)
+	out := withoutConfiguration(t, "/", "why", node)
+	must(t, unix.Kill(pid, unix.SIGCONT))
+	if !strings.Contains(out, fmt.Sprint("kill -CONT ", pid)) {
+		t.Errorf("of a stopped mount it says %s", out)
 	}
 }
 

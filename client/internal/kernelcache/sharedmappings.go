@@ -11,21 +11,24 @@ import (
 // A mutex in a mapped file works within one kernel, and a program that waits for another host there waits for ever.
 // The mount cannot see such a mutex, so it names the files in which there may be one.
 
-// maxSharedMappings limits the paths that are kept, and so the warnings.
+// maxSharedMappings limits the paths that are kept.
 const maxSharedMappings = 64
 
-// sharedMappings are the first files that were changed through a mapping while another host had them open.
+// sharedMappings are the latest files that were changed through a mapping while another host had them open.
 type sharedMappings struct {
 	mu    sync.Mutex
 	paths []string
 }
 
-// add reports whether the path is new, and there was room for it.
+// add reports whether the path is new. The oldest makes room for it.
 func (s *sharedMappings) add(path string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.paths) == maxSharedMappings || slices.Contains(s.paths, path) {
+	if slices.Contains(s.paths, path) {
 		return false
+	}
+	if len(s.paths) == maxSharedMappings {
+		s.paths = slices.Delete(s.paths, 0, 1)
 	}
 	s.paths = append(s.paths, path)
 	return true

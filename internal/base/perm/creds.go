@@ -193,10 +193,21 @@ func Rootless(tid uint32) bool {
 		!mapped(parseIDMap(contents(dir+"uid_map")), 0) && !mapped(parseIDMap(contents(dir+"gid_map")), 0)
 }
 
-// RootlessOver reports whether a thread is Rootless, and the capabilities of its namespace would apply to f.
+// RootlessOver reports whether a thread is Rootless, and the capabilities of its namespace would apply to f. Those
+// of an ancestor count too, since a sandbox within a container uses the container's overlay.
 func RootlessOver(tid uint32, f File) bool {
-	dir := fmt.Sprintf("/proc/%d/", tid)
-	return Rootless(tid) && mapped(parseIDMap(contents(dir+"uid_map")), f.UID) && mapped(parseIDMap(contents(dir+"gid_map")), f.GID)
+	const maxAncestors = 32
+	for i := 0; i < maxAncestors && Rootless(tid); i++ {
+		dir := fmt.Sprintf("/proc/%d/", tid)
+		if mapped(parseIDMap(contents(dir+"uid_map")), f.UID) && mapped(parseIDMap(contents(dir+"gid_map")), f.GID) {
+			return true
+		}
+		_, parent, _ := strings.Cut(contents(dir+"status"), "\nPPid:")
+		if _, err := fmt.Sscan(parent, &tid); err != nil { // it has ended
+			return false
+		}
+	}
+	return false
 }
 
 // InGroup reports whether gid is the primary or a supplementary group.

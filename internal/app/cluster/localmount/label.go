@@ -56,6 +56,12 @@ func (m *Info) Configuration() string {
 	return l.Conf
 }
 
+// LabelledPID returns the process that serves a mount of this user, or 0 if that is not known.
+func (m *Info) LabelledPID() int {
+	l, _ := m.label() // without a label it is 0
+	return l.PID
+}
+
 // ConfigurationFor returns the Configuration of the mount in which a process waits. Otherwise it prefers a mount
 // whose file the process has mapped, since no mount sees a wait for a lock in there.
 func ConfigurationFor(pid int) (conf string) {

@@ -12,11 +12,14 @@ import (
 
 // A futex in a mapped file is woken only by a thread of the same kernel. No mount sees such a wait, but /proc has its address.
 
+// futexCalls has this machine's number, and those of futex and futex_time64 in 32-bit programs for x86 and Arm.
+var futexCalls = []uint64{unix.SYS_FUTEX, 240, 422}
+
 // futexWait explains a thread that waits for a futex in a file of a mount, or returns nil.
 func (s *snapshot) futexWait(pid int, thread uint32) *Link {
 	call, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/syscall", pid, thread))
 	var number, address uint64
-	if _, scanErr := fmt.Sscan(string(call), &number, &address); err != nil || scanErr != nil || number != unix.SYS_FUTEX {
+	if _, scanErr := fmt.Sscan(string(call), &number, &address); err != nil || scanErr != nil || !slices.Contains(futexCalls, number) {
 		return nil
 	}
 	mappings := proc.SharedMappings(pid)

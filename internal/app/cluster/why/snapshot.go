@@ -108,6 +108,9 @@ func takeSnapshot(ctx context.Context, c *adminc.Client, mounts func() ([]localm
 			}
 		}
 	}
+	for _, m := range s.mounts { // a client's key may not list the sessions
+		m.pid = cmp.Or(m.pid, m.LabelledPID())
+	}
 	// Drop mounts of other clusters, and unresponsive ones that have neither its label nor a session.
 	s.mounts = slices.DeleteFunc(s.mounts, func(m *mountState) bool {
 		if labelled := !m.MayBelongTo(""); m.err != nil && m.pid == 0 && len(s.ranks) > 0 && !labelled {

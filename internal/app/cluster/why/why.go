@@ -77,6 +77,9 @@ func Explain(ctx context.Context, c *adminc.Client, what string, find InodeFinde
 		if err == nil {
 			err = s.whyInode(ctx, out, ino)
 		}
+		if err != nil && s.whyPath(out, what, err) {
+			err = nil
+		}
 		if err != nil && perr == nil {
 			err = fmt.Errorf("this host has no process %d, and as an inode: %w", pid, err)
 		}
