@@ -114,7 +114,7 @@ func mountSpawn(ctx context.Context, f *confFlags, mnt, source string, o mount.O
 	}
 	// An automounter's caller waits for the result, and its trigger would stop a detached process.
 	if spec.Startup.Background = o.Startup.Background && !localmount.IsAutomount(mnt); spec.Startup.Background {
-		return spawnInBackground(spec, warn)
+		return spawnInBackground(ctx, spec, warn)
 	}
 	return spawnMount(ctx, spec, warn)
 }

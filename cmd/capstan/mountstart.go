@@ -48,7 +48,7 @@ func spawnMount(ctx context.Context, spec mount.Spec, warn func(string)) error {
 		limit = 0 // the process keeps to mount_timeout itself
 		defer time.AfterFunc(mountPatience, func() { warn("waiting for the cluster; see " + spec.Log) }).Stop()
 	}
-	pid, err := proc.SpawnAttached(ctx, spec.Log, limit, args...)
+	pid, err := proc.SpawnAttached(ctx, scopeForLogin(ctx, warn), spec.Log, limit, args...)
 	return stopIfLate(pid, err)
 }
 
@@ -58,12 +58,24 @@ func spawnSuccessor(ctx context.Context, spec mount.Spec, warn func(string)) err
 	if err != nil {
 		return err
 	}
+	pid, err := proc.SpawnThrough(ownScope(ctx, warn), spec.Log, mountLimit, args...)
+	return stopIfLate(pid, err)
+}
+
+func ownScope(ctx context.Context, warn func(string)) []string {
 	scope, err := localmount.OwnScope(ctx)
 	if err != nil {
 		warn(fmt.Sprintf("systemd may end the mount together with this job or login: %v", err))
 	}
-	pid, err := proc.SpawnThrough(scope, spec.Log, mountLimit, args...)
-	return stopIfLate(pid, err)
+	return scope
+}
+
+// scopeForLogin takes a mount by hand out of its login, which a shutdown ends before the services on the mount.
+func scopeForLogin(ctx context.Context, warn func(string)) []string {
+	if !localmount.InScope() {
+		return nil
+	}
+	return ownScope(ctx, warn)
 }
 
 // stopIfLate keeps a process from mounting after its command has reported a failure.
@@ -75,12 +87,12 @@ func stopIfLate(pid int, err error) error {
 }
 
 // spawnInBackground starts a mount process and leaves it to wait for the cluster, as NFS's bg does.
-func spawnInBackground(spec mount.Spec, warn func(string)) error {
+func spawnInBackground(ctx context.Context, spec mount.Spec, warn func(string)) error {
 	args, err := mountArgs(&spec)
 	if err != nil {
 		return err
 	}
-	pid, _, err := proc.Spawn(spec.Log, mountPatience, args...)
+	pid, err := proc.SpawnThrough(scopeForLogin(ctx, warn), spec.Log, mountPatience, args...)
 	if errors.Is(err, proc.ErrNotReady) {
 		warn(fmt.Sprintf("%s is not mounted yet: process %d waits for the cluster; see %s", spec.Mountpoint, pid, spec.Log))
 		return nil

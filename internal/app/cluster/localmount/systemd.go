@@ -110,3 +110,10 @@ func OwnScope(ctx context.Context) ([]string, error) {
 	}
 	return slices.Concat([]string{findProgram("systemd-run")}, args), nil
 }
+
+// InScope reports whether this process belongs to a scope, as the commands of a login do. A service or a mount
+// unit is different: systemd takes it for dead when its processes leave it.
+func InScope() bool {
+	cgroups, err := os.ReadFile("/proc/self/cgroup") // absent if the kernel has no cgroups
+	return err == nil && bytes.Contains(cgroups, []byte(".scope\n"))
+}

@@ -67,10 +67,10 @@ func SpawnThrough(wrapper []string, logPath string, wait time.Duration, args ...
 	return pid, err
 }
 
-// SpawnAttached is Spawn for a child that stays in our process group until it is ready. autofs lets
+// SpawnAttached is SpawnThrough for a child that stays in our process group until it is ready. autofs lets
 // only that group use a mountpoint that is being mounted. A wait of 0 has no limit but ctx.
-func SpawnAttached(ctx context.Context, logPath string, wait time.Duration, args ...string) (pid int, err error) {
-	pid, _, err = spawn(ctx, nil, logPath, wait, false, args)
+func SpawnAttached(ctx context.Context, wrapper []string, logPath string, wait time.Duration, args ...string) (pid int, err error) {
+	pid, _, err = spawn(ctx, wrapper, logPath, wait, false, args)
 	return pid, err
 }
 
