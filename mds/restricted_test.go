@@ -281,13 +281,11 @@ func TestRankSquashesRoot(t *testing.T) {
 		c.fails(m, eACCES)
 	}
 	for _, m := range []*wire.Request{
-		{Op: wire.OpSetattr, Ino: own.Ino, Set: wire.SetUID},
 		{Op: wire.OpSetattr, Ino: secret, Set: wire.SetMode},
 		{Op: wire.OpSetxattr, Ino: secret, Xname: record.XattrACLAccess},
 		{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability"},
 		{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability", Xval: fileCaps(0)},
 		{Op: wire.OpSetxattr, Ino: secret, Xname: "security.capability", Xval: fileCaps(7)},
-		{Op: wire.OpSetattr, Ino: secret, Set: wire.SetUID, Attr: wire.SetAttr{UID: 7}},
 		{Op: wire.OpSetxattr, Ino: own.Ino, InodeFlags: new(wire.InodeImmutable)},
 		{Op: wire.OpMknod, Ino: tmp, Name: "disk", Mode: record.ModeBlock},
 		{Op: wire.OpUnlink, Ino: tmp, Name: "secret"},
@@ -295,6 +293,10 @@ func TestRankSquashesRoot(t *testing.T) {
 	} {
 		c.fails(m, ePERM)
 	}
+	c.fails(&wire.Request{Op: wire.OpSetattr, Ino: own.Ino, Set: wire.SetUID, Attr: wire.SetAttr{UID: 7}}, ePERM)
+	w.r.sessions.Get(uint64(c.key)).Features |= wire.ClientChecksChown
+	c.fails(&wire.Request{Op: wire.OpSetattr, Ino: own.Ino, Set: wire.SetUID}, ePERM)
+	c.fails(&wire.Request{Op: wire.OpSetattr, Ino: secret, Set: wire.SetUID, Attr: wire.SetAttr{UID: 7}}, ePERM)
 	c.must(&wire.Request{Op: wire.OpSetattr, Ino: own.Ino, Set: wire.SetUID, Attr: wire.SetAttr{UID: 7}})
 	c.must(&wire.Request{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability", Xval: fileCaps(7)})
 }

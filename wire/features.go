@@ -34,4 +34,6 @@ const (
 	ClientSquashedAsync
 	// ClientRepeatsReads repeats a read during which its session has lapsed, so it may lose Fr by timeout.
 	ClientRepeatsReads
+	// ClientChecksChown lets no squashed root change a file's owner, so a rank may allow a container's chowns.
+	ClientChecksChown
 )

@@ -18,7 +18,7 @@ import (
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
 	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
 	wire.ClientOwners | wire.ClientLockTerm | wire.ClientLoans | wire.ClientLoanZones | wire.ClientChanges |
-	wire.ClientSquashedAsync | wire.ClientRepeatsReads
+	wire.ClientSquashedAsync | wire.ClientRepeatsReads | wire.ClientChecksChown
 
 // Session is the one with a rank.
 type Session struct {

@@ -109,6 +109,12 @@ func checkSetattr(m *wire.Request, in Inode) errno.Code {
 	return in.require(write)
 }
 
+// BarsChown reports whether m changes an owner for a client that would let a squashed root do so.
+func (p *Policy) BarsChown(m *wire.Request, in Inode, features wire.ClientFeatures) bool {
+	givesAway := m.Op == wire.OpSetattr && m.Set&wire.SetUID != 0 && m.Attr.UID != in.UID
+	return p.rootSquash && givesAway && features&wire.ClientChecksChown == 0
+}
+
 // CheckEntry judges m by the inode that one of its names leads to, and that name's directory.
 func (p *Policy) CheckEntry(m *wire.Request, dir, in Inode) errno.Code {
 	if !p.rootSquash {

@@ -74,6 +74,9 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 	if v == errno.OK && q.Op == wire.OpClone && !q.Session.Key.MaySnapshot() {
 		return errno.EPERM // its hold would keep a deleted snapshot
 	}
+	if v == errno.OK && policy.BarsChown(q.Request, in, q.Session.Features) {
+		return errno.EPERM
+	}
 	second, has := confine.Second(q.Request)
 	if v != errno.OK || !has {
 		return v
