@@ -3,6 +3,7 @@ package integration
 import (
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -75,6 +76,14 @@ func TestARootlessContainerWorksInASquashedHome(t *testing.T) {
 			t.Errorf("with the ids %v, root lists another user's home: %s", ids, out)
 		}
 	}
+}
+
+func TestACopyUpWorksForAContainersUserInRootsGroup(t *testing.T) {
+	mnt, local := squashedHome(t)
+	script := asRootlessUser(`unshare --mount --map-root-user --map-auto sh -ec 'mkdir lower
+		install -m 666 -o 5 -g 6 /dev/null lower/f; touch -d 2001-01-01 lower/f; ` + mountOverlay + `,userxattr merged
+		setpriv --bounding-set -all --inh-caps -all mv merged/f merged/g; stat -c "%a %u %y" upper/g'`)
+	sameInBoth(t, nil, mnt, local, strings.Replace(script, "--clear-groups", "--groups 0", 1))
 }
 
 func TestACopyUpKeepsSetIDBits(t *testing.T) {

@@ -120,18 +120,33 @@ func killAndReap(t *testing.T, cmd *exec.Cmd) {
 	t.Logf("%s ends: %v", cmd.Path, cmd.Wait())
 }
 
+// These Python programs map the file that their argument names.
+const (
+	mapFile       = "import ctypes, mmap, sys; f = open(sys.argv[1], 'r+b'); m = mmap.mmap(f.fileno(), 0); m[64] = 1; m.flush(); "
+	waitInMapping = mapFile + "s = ctypes.byref(ctypes.c_char.from_buffer(m)); libc = ctypes.CDLL(None); " +
+		"libc.sem_init(s, 1, 0); libc.sem_wait(s)"
+)
+
+func TestWhyExplainsALockInAFileThatIsMappedThroughAnOverlay(t *testing.T) {
+	need(t, "python3")
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	reader := exec.Command("unshare", "--mount", "sh", "-ec", `cd "$0"; `+mountOverlay+` merged
+		truncate -s 8192 merged/lock.mdb; exec python3 -c "$1" merged/lock.mdb`, c.Mount(), waitInMapping)
+	must(t, reader.Start())
+	t.Cleanup(func() { killAndReap(t, reader) })
+	saysEventually(t, c, []string{"mapped file ", "/lock.mdb"}, "why", strconv.Itoa(reader.Process.Pid))
+}
+
 func TestALockInAFileThatTwoHostsMapIsNamed(t *testing.T) {
 	need(t, "python3")
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	a, b := c.Mount(), c.Mount()
-	const mapFile = "import ctypes, mmap, sys; f = open(sys.argv[1], 'r+b'); m = mmap.mmap(f.fileno(), 0); m[64] = 1; m.flush(); "
 	for _, name := range []string{"/private", "/lock.mdb"} {
 		must(t, os.WriteFile(a+name, make([]byte, 8192), 0o644))
 	}
 	sh(t, a, `python3 -c "$1" private`, mapFile)
 	startInterpreter(t, b, "bash")("exec 8<>lock.mdb", "ok")
-	reader := exec.Command("python3", "-c", mapFile+"s = ctypes.byref(ctypes.c_char.from_buffer(m)); libc = ctypes.CDLL(None); "+
-		"libc.sem_init(s, 1, 0); libc.sem_wait(s)", a+"/lock.mdb")
+	reader := exec.Command("python3", "-c", waitInMapping, a+"/lock.mdb")
 	must(t, reader.Start())
 	t.Cleanup(func() { killAndReap(t, reader) })
 	saysEventually(t, c, []string{"mapped file " + a + "/lock.mdb", "lock=False"}, "why", strconv.Itoa(reader.Process.Pid))

@@ -72,10 +72,10 @@ func (o *Op) Creds() perm.Creds {
 	return perm.OfThread(o.PID, o.UID, o.GID)
 }
 
-// Rootless reports whether Squash has taken nothing from a caller in a user namespace, so that the kernel's check
-// stands. Under overlayfs, that check was made with capabilities that the thread itself may have dropped.
-func (o *Op) Rootless() bool {
-	return o.squashed && o.hostUID != 0 && o.hostGID != 0 && perm.Rootless(o.PID)
+// Rootless reports whether Squash has taken nothing that counts for f from a caller in a user namespace, so that the
+// kernel's check stands. Under overlayfs, that check was made with capabilities that the thread itself may have dropped.
+func (o *Op) Rootless(f perm.File) bool {
+	return o.squashed && o.hostUID != 0 && o.hostGID != 0 && perm.Rootless(o.PID, f)
 }
 
 // UnchangedBySquash reports whether Squash has taken nothing that counts for f from a thread, so that the kernel's

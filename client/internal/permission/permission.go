@@ -161,7 +161,7 @@ func Squashed(o *op.Op, f perm.File, want perm.Access) error {
 	if perm.Assumed(o.UID, o.GID).MayInAnyGroup(want, f) || o.UnchangedBySquash(f) {
 		return nil
 	}
-	if err := Access(o, f, want); err != nil && !o.Rootless() {
+	if err := Access(o, f, want); err != nil && !o.Rootless(f) {
 		return err
 	}
 	return nil
@@ -177,7 +177,7 @@ func (c *Checker) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire.O
 	if newUser || newGroup {
 		creds := o.Creds()
 		needsCapability := newUser || !creds.InGroup(to.GID)
-		if creds.Exact && needsCapability && !creds.CapableOver(unix.CAP_CHOWN, f) && !o.Rootless() {
+		if creds.Exact && needsCapability && !creds.CapableOver(unix.CAP_CHOWN, f) && !o.Rootless(f) {
 			return syscall.EPERM
 		}
 	}

@@ -185,19 +185,21 @@ func withoutRoot(ranges []idRange) []idRange {
 }
 
 // Rootless reports whether a thread is in a nested user namespace, in which neither it nor anybody else can act
-// as root or as a member of root's group.
-func Rootless(tid uint32) bool {
+// on f as root or as a member of root's group.
+func Rootless(tid uint32, f File) bool {
 	dir := fmt.Sprintf("/proc/%d/", tid)
 	c, nested := OutsideNamespace(tid)
-	return nested && c.Exact && c.UID != 0 && !c.InGroup(0) &&
-		!mapped(parseIDMap(contents(dir+"uid_map")), 0) && !mapped(parseIDMap(contents(dir+"gid_map")), 0)
+	if !nested || !c.Exact || c.UID == 0 || mapped(parseIDMap(contents(dir+"uid_map")), 0) {
+		return false
+	}
+	return !f.NamesGroup(0) || !c.InGroup(0) && !mapped(parseIDMap(contents(dir+"gid_map")), 0)
 }
 
 // RootlessOver reports whether a thread is Rootless, and the capabilities of its namespace would apply to f. Those
 // of an ancestor count too, since a sandbox within a container uses the container's overlay.
 func RootlessOver(tid uint32, f File) bool {
 	const maxAncestors = 32
-	for i := 0; i < maxAncestors && Rootless(tid); i++ {
+	for i := 0; i < maxAncestors && Rootless(tid, f); i++ {
 		dir := fmt.Sprintf("/proc/%d/", tid)
 		if mapped(parseIDMap(contents(dir+"uid_map")), f.UID) && mapped(parseIDMap(contents(dir+"gid_map")), f.GID) {
 			return true

@@ -76,8 +76,13 @@ type Info struct {
 }
 
 // List lists what is mounted in our name space.
-func List() ([]Info, error) {
-	b, err := os.ReadFile("/proc/self/mountinfo")
+func List() ([]Info, error) { return readTable("/proc/self/mountinfo") }
+
+// ListFor lists what is mounted in the name space of a process.
+func ListFor(pid int) ([]Info, error) { return readTable(fmt.Sprintf("/proc/%d/mountinfo", pid)) }
+
+func readTable(path string) ([]Info, error) {
+	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

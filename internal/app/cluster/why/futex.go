@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 )
 
@@ -24,12 +25,19 @@ func (s *snapshot) futexWait(pid int, thread uint32) *Link {
 	}
 	mappings := proc.SharedMappings(pid)
 	at := slices.IndexFunc(mappings, func(x proc.Mapping) bool { return x.From <= address && address < x.To })
-	for _, m := range s.mounts {
-		if at >= 0 && m.Dev == mappings[at].Dev {
-			return &Link{At: "mapped file " + mappings[at].Path,
-				What: "has the lock that it waits for; only a process of this host can end that wait, even if another host held the lock",
-				Do:   "if other hosts use the file, end the process, and run it without that lock (LMDB: lock=False) or on one host"}
-		}
+	if at < 0 || !s.mayLieOnMount(pid, mappings[at].Dev) {
+		return nil
 	}
-	return nil
+	return &Link{At: "mapped file " + mappings[at].Path,
+		What: "has the lock that it waits for; only a process of this host can end that wait, even if another host held the lock",
+		Do:   "if other hosts use the file, end the process, and run it without that lock (LMDB: lock=False) or on one host"}
+}
+
+// mayLieOnMount counts every overlay, since the mount table does not show where its layers lie.
+func (s *snapshot) mayLieOnMount(pid int, dev string) bool {
+	if slices.ContainsFunc(s.mounts, func(m *mountState) bool { return m.Dev == dev }) {
+		return true
+	}
+	table, err := localmount.ListFor(pid) // fails once the process has ended
+	return err == nil && slices.ContainsFunc(table, func(m localmount.Info) bool { return m.Dev == dev && m.Type == "overlay" })
 }
