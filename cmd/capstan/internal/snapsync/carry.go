@@ -111,7 +111,8 @@ func (d *liveDir) noteCarried(taken, pair string) error {
 }
 
 // carrySchedules gives the target those of the source, paused. Snapshots during a round would show no
-// state of the source, and keep directories from being removed. The target's own go on.
+// state of the source, and keep directories from being removed. The target's own go on. After a
+// switch, those are the running ones that differ from the source's, which might keep fewer snapshots.
 func (r *round) carrySchedules(next Snapshot) {
 	fail := func(path string, err error) {
 		r.doubts.Add(path, false)
@@ -136,13 +137,19 @@ func (r *round) carrySchedules(next Snapshot) {
 		s := want[path]
 		old, exists := have[path]
 		s.Paused = true
-		if s == old || exists && !old.Paused && !r.switched || r.ctx.Err() != nil {
+		isOwn := exists && !old.Paused && !(r.switched && sameButForPause(s, old))
+		if s == old || isOwn || r.ctx.Err() != nil {
 			continue
 		}
 		if err := r.target.setSchedule(path, s); err != nil && r.sourceHad(next, path) {
 			fail(path, err)
 		}
 	}
+}
+
+func sameButForPause(a, b wire.SnapSchedule) bool {
+	a.Paused = b.Paused
+	return a == b
 }
 
 // sourceHad is false for a directory that was made after the snapshot.

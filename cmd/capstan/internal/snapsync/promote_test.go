@@ -112,3 +112,24 @@ func TestSchedulesRunOnlyInTheLiveTree(t *testing.T) {
 	expect(m.Target+"/home", want, false)
 	expect(m.Source+"/home", want, true)
 }
+
+func TestASwitchKeepsTheSchedulesOfBothSites(t *testing.T) {
+	m := newMirror(t, files{"home/": ""})
+	own := map[string]wire.SnapSchedule{
+		m.Source + "/home": {EverySeconds: 86400, Last: 100, UID: 1001},
+		m.Target + "/home": {EverySeconds: 86400, Last: 2, UID: 1001},
+	}
+	mustRound(t, m)
+	for dir, schedule := range own {
+		treetest.Must(t, SetSchedule(dir, schedule))
+	}
+	mustPromote(t, m.Target)
+	mustRound(t, reversed(m))
+	mustPromote(t, m.Source)
+	mustRound(t, m)
+	for dir, want := range own {
+		if got, err := Schedule(dir); err != nil || got != want {
+			t.Errorf("%s has %+v, %v; want %+v", dir, got, err, want)
+		}
+	}
+}
