@@ -61,6 +61,7 @@ type Copy struct {
 	inOtherPools   atomic.Uint64
 	unprotected    atomic.Uint64 // entries that have lost their flags for good
 	changedQuotas  atomic.Uint64 // directories of which a limit was removed or changed
+	keptTopQuota   atomic.Bool   // the destination keeps limits in place of the source's
 	settingsHidden atomic.Bool
 	reporting      sync.Mutex
 }
@@ -110,6 +111,9 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if err := r.settleDoubts(); err != nil {
 		return err
 	}
+	if err := r.checkLikeness(); err != nil {
+		return err
+	}
 	if c.DryRun != nil {
 		err = (&planner{verifier: verifier{run: r}}).planTree()
 	} else {
@@ -129,6 +133,10 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if n := c.changedQuotas.Load(); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d directories had limits of their own, and now have the quotas of the source, which may stop writers; "+
 			"--skip-xattr 'ceph.quota.*' keeps quotas", n))
+	}
+	if c.keptTopQuota.Load() && c.SourceDir == nil {
+		c.Warnings = append(c.Warnings, "the destination keeps its own limits, so some limits of the source directory are not copied; "+
+			"`capstan quota export` and `import` copy those of users and groups")
 	}
 	if n := c.failures.Load(); n > 0 && err == nil {
 		return fmt.Errorf("%w, with %d failures", ErrIncomplete, n)

@@ -58,6 +58,7 @@ func (r *run) findQuota(d *dir) (want, have extras.Quota, err error) {
 	}
 	switch {
 	case d.parent == nil:
+		r.keptTopQuota.Store(!want.Or(have).Equal(have.Or(want)))
 		want = have.Or(want)
 	case !r.Delete:
 		want = want.Or(have)

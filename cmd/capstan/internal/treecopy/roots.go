@@ -68,21 +68,6 @@ func openRoots(c *Copy) (_ *roots, err error) {
 	return r, nil
 }
 
-// checkLevels refuses to restore a snapshot's directory over its own parent or child, as when the last name of a
-// path is forgotten.
-func (r *roots) checkLevels(c *Copy) error {
-	src, dst := livePlaceOf(r.src, r.dst), placeOf(r.dst)
-	if src.Below(dst) {
-		return fmt.Errorf("the source %s is the snapshot of a directory inside the destination %s, so all beside it would be deleted: "+
-			"name that directory itself as the destination", c.Source, c.Destination)
-	}
-	if dst.Below(src) && !c.sourceLacks(dst.From(src)) {
-		return fmt.Errorf("the source %s is the snapshot of a directory above the destination %s: to restore the destination, "+
-			"name %s as the source", c.Source, c.Destination, filepath.Join(c.Source, dst.From(src)))
-	}
-	return nil
-}
-
 // openParent returns the directory of the last name in a path, which is empty if the path ends in a slash.
 func openParent(path string) (parent *node, name string, err error) {
 	above, name := filepath.Split(path)
