@@ -84,6 +84,7 @@ var slips = map[string][]slip{
 		refused(".", "as in --pool"),
 		refused(". --pool data --pool other", twice),
 		refused(". --pool dta", "there is no pool"),
+		warned(". --pool data --rate 200", "means bytes"),
 		refused(". --pool meta", "holds no file data"),
 		refused(". --pool data --from dta", "there is no pool"),
 		refused(". --pool data --unused 30", "no duration"),
@@ -108,6 +109,10 @@ var slips = map[string][]slip{
 		refused("$T/empty $M/.s3 --delete", "records"),
 		refused("$T/tree/volumes $M/volumes", "records"),
 		refused("$T/typo . --delete", "no such file"),
+		refused("$T/backup/ann $M/scratch/ --delete", "scratch/ann as the destination"),
+		refused("$T/backup . --delete", "backup/ann as the source"),
+		refused("$T/backup/gone $M/scratch --delete", "scratch/gone as the destination"),
+		warned("$M/home $M/own --exclude big", "keeps its own limits"),
 	},
 	"mirror": {
 		refused(". $M/home", "--overwrite"),
@@ -181,6 +186,7 @@ var slips = map[string][]slip{
 	"volume create": {warned("vol --size 1G --mode 700", "keeps the owner 0:0 and the mode 755")},
 	"volume resize": {
 		refused("vol --size 10", "below its contents"),
+		warned("vol --size 500 && capstan volume resize vol --size 1G", "means bytes"),
 		refused("vol", "--size is missing"),
 		refused("vol --size 1G --size 2G", twice),
 	},
@@ -191,6 +197,7 @@ var slips = map[string][]slip{
 	"audit off":     {refused("--direct .", fromTheRoot)},
 	"lost":          {refused("--accept typo", "no such file")},
 	"mount": {refused("-o subdir= $T/typo", "has no value"), refused("-o conf= $T/typo", "has no value"),
+		refused("-o subdir=. $T/typo", "begin the path with a slash"),
 		refused("--subdir . $T/typo", "begin the path with a slash")},
 	"umount":        {refused("$T", "mount")},
 	"bench":         {refused("--direct .", fromTheRoot)},
@@ -207,6 +214,8 @@ var slips = map[string][]slip{
 		refused("osd_out_afte 10m", "did you mean"),
 		refused("osd_out_after 3M", "should be a time"),
 		warned("scrub_every 1m && capstan config unset scrub_every", "means minutes"),
+		warned("scrub_every 7000 && capstan config unset scrub_every", "means seconds"),
+		warned("recovery_rate 100 && capstan config unset recovery_rate", "means bytes"),
 		refused("object_size 4000000", "such as 4MiB"),
 	},
 	"config unset":       {refused("osd_out_afte", "did you mean")},
@@ -285,6 +294,7 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 		mkdir home/.snap/s; capstan quota set home --user 2001 --bytes 1G; capstan quota set new --bytes 1G
 		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other
 		capstan s3 bucket add shown /new; capstan volume adopt adopted /bob; mkdir -p $T/tree/volumes/adopted
+		mkdir -p $T/backup/{ann,gone} own; chown 2002 scratch/bob; chown 2003 $T/backup/gone; capstan quota set own --default-user --bytes 1G
 		mkdir -m 700 new/.s3 new/.s3/keys; touch new/.s3/keys/k; capstan sync .`)
 	s.await(`capstan quota report $M/home --all | grep '^2001 .* 5 MiB' && capstan volume info vol | grep '100 B'`)
 	const state = `cd $M; find . -type f ! -name '*.mirror-lock' -printf '%p %s\n' | sort; ls home/.snap; capstan quota export home; capstan pool ls
@@ -308,6 +318,27 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 	}
 
 	s.must(`cd $M/link; capstan snap rmtree ../bob --yes; test -e $M/bob/f; ! test -e $M/scratch/bob`)
+}
+
+func TestABackupDoesNotReplaceThatOfAnotherCluster(t *testing.T) {
+	first, second := harness.Up(t, harness.Args("--osds", "1")), harness.Up(t, harness.Args("--osds", "1"))
+	file := t.TempDir() + "/backup"
+	first.Must("mon", "backup", file)
+	out, err := exec.Command(harness.Binary(t), "mon", "backup", "--conf", second.Conf(), file).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "check --conf") {
+		t.Errorf("the second cluster's backup ends with %v: %s", err, out)
+	}
+	first.Must("mon", "backup", file)
+}
+
+func TestARunByHandLeavesTheNoticeOfTheTimer(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t, harness.Args("--osds", "1")))
+	listed := s.must(`mkdir -p $M/scratch/{ann,bob}; touch $M/scratch/{ann,bob}/f; capstan sync $M
+		printf '%s\n' DIR=/scratch UNUSED=1d CAPSTAN_OPTS=--exclude=/scratch/bob >$T/capstan-purge.scratch
+		capstan purge --job $T/capstan-purge.scratch --apply --exclude /scratch/ann >/dev/null; capstan find --expiring=7d $M/scratch`)
+	if !strings.Contains(listed, "ann/f") || strings.Contains(listed, "bob/f") {
+		t.Errorf("the files that expire are:\n%s", listed)
+	}
 }
 
 // slipShell runs scripts with the program under test as `capstan`.

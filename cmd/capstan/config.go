@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -54,9 +55,7 @@ func configEditCmd(use, short string, words int) *cobra.Command {
 				_, err = printable.Fprintf(cmd.OutOrStdout(), "%s is no longer set for the cluster.\n", name)
 				return err
 			}
-			if usual, notTime := time.ParseDuration(k.Def); notTime == nil && usual >= 24*time.Hour && units.MayBeMonths(args[words-1]) {
-				warnf(cmd, "%s %s means minutes, and not months; the default is %s", name, args[1], units.Interval(usual))
-			}
+			warnOfUnit(cmd, k.Unit, name, args[words-1], k.Def)
 			what := fmt.Sprintf("%s is %s for the cluster", name, value)
 			if value == "" {
 				what = name + " is no longer set for the cluster"
@@ -219,4 +218,19 @@ func printColumns(out io.Writer, rows [][]string) error {
 		err = cmp.Or(err, writeErr)
 	}
 	return err
+}
+
+// warnOfUnit tells of a setting whose value is far smaller than its author may have meant.
+func warnOfUnit(cmd *cobra.Command, unit, name, value, byDefault string) {
+	usual, notTime := time.ParseDuration(byDefault)
+	seconds, notBare := strconv.ParseFloat(value, 64)
+	switch {
+	case unit == "bytes":
+		warnOfBareSize(cmd, name, value)
+	case notTime != nil:
+	case usual >= 24*time.Hour && units.MayBeMonths(value):
+		warnf(cmd, "%s %s means minutes, and not months; the default is %s", name, value, units.Interval(usual))
+	case notBare == nil && seconds > 0 && seconds < usual.Seconds()/10:
+		warnf(cmd, "%s %s means seconds; the default is %s", name, value, units.Interval(usual))
+	}
 }

@@ -23,6 +23,8 @@ type jobFlag struct {
 	job  string
 	// leftOut is a flag that has no effect in the file, because the command line asks for a single action.
 	leftOut string
+	// byHand counts the values of each list flag that come from the command line, and that the timer lacks.
+	byHand map[string]int
 }
 
 func addJobFlag(cmd *cobra.Command, spec jobfile.Spec) *jobFlag {
@@ -54,6 +56,7 @@ func (j *jobFlag) load() ([]string, error) {
 		warnf(j.cmd, "%v", err)
 	}
 	j.spec.Unit = unit
+	j.countByHand()
 	job, err := j.spec.Read(path, os.Getenv)
 	if err = cmp.Or(err, j.checkStartFlags()); err == nil {
 		err = restartWith(job.Runtime)
@@ -68,6 +71,15 @@ func (j *jobFlag) load() ([]string, error) {
 		return job.Args, errors.Join(err, j.setConf(job.Options))
 	}
 	return job.Args, nil
+}
+
+func (j *jobFlag) countByHand() {
+	j.byHand = map[string]int{}
+	j.cmd.Flags().Visit(func(f *pflag.Flag) {
+		if list, isList := f.Value.(pflag.SliceValue); isList && !slices.Contains(j.spec.Unit.StartFlags(), f.Name) {
+			j.byHand[f.Name] = len(list.GetSlice())
+		}
+	})
 }
 
 // checkStartFlags refuses a run by hand that lacks a flag which a drop-in has added to the unit's command.

@@ -74,6 +74,7 @@ func (f *migrateFlags) parse(cmd *cobra.Command) (age time.Duration, err error) 
 		}
 	}
 	if cmd.Flags().Changed("rate") {
+		warnOfBareSize(cmd, "--rate", f.rate)
 		if m.Rate, err = units.Bytes(f.rate); err != nil {
 			return 0, fmt.Errorf("--rate: %w", err)
 		} else if m.Rate == 0 {

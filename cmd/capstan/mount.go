@@ -34,7 +34,7 @@ func mountCmd() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			warn := func(note string) { cmd.PrintErrln("warning:", note) }
 			o, err := mount.ParseCommandOptions(options, false)
-			err = cmp.Or(err, direct.CheckSubdir(subdir))
+			err = cmp.Or(err, direct.CheckSubdir(subdir), direct.CheckSubdir(o.TypedSubdir))
 			if err == nil && subdir != "" {
 				subdir, err = mount.CleanSubdir(subdir)
 			}

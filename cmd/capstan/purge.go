@@ -59,6 +59,13 @@ With --job it takes no PATH, and without --apply shows what the timer of that na
 			if tree, purge.Exclude, err = treeAt(args[0], isDirect, scratch.OnMount, patterns, patternFiles); err != nil {
 				return err
 			}
+			if n, m := timer.job.byHand["exclude"], timer.job.byHand["exclude-from"]; n+m > 0 {
+				ofTimer, err := scratch.DirectExclusions(args[0], patterns[n:], patternFiles[m:])
+				if err != nil {
+					return err
+				}
+				printer.Announced = &ofTimer
+			}
 			env, err := f.tool()
 			if err != nil {
 				return err

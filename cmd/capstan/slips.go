@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -115,4 +116,11 @@ func synopsis(cmd *cobra.Command) string { return strings.TrimSuffix(cmd.UseLine
 // warnf tells what a command takes away, or may have misunderstood. The arguments stay text.
 func warnf(cmd *cobra.Command, format string, args ...any) {
 	cmd.PrintErrln(printable.Escape("warning: " + fmt.Sprintf(format, args...)))
+}
+
+// warnOfBareSize tells of a size that has probably lost its unit.
+func warnOfBareSize(cmd *cobra.Command, name, text string) {
+	if n, notBare := strconv.Atoi(text); notBare == nil && n > 0 && n < 1024 {
+		warnf(cmd, "%s %d means bytes; give a unit, as in %[2]dM", name, n)
+	}
 }

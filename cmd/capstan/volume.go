@@ -68,7 +68,8 @@ func volumeVerb[T any](cmd *cobra.Command, text func(T) string,
 	return cmd
 }
 
-func parseVolumeSize(flag string) (uint64, error) {
+func parseVolumeSize(cmd *cobra.Command, flag string) (uint64, error) {
+	warnOfBareSize(cmd, "--size", flag)
 	if flag == "" {
 		return 0, errors.New("--size is missing: give one such as --size 10GiB")
 	}
@@ -151,7 +152,7 @@ volume exists with the same limits. Space is not reserved.`}
 		if err != nil || bits == 0 {
 			return volume.Info{}, fmt.Errorf("--mode %q: give an octal number from 1 to 7777", *mode)
 		}
-		if spec.Size, err = parseVolumeSize(*size); err != nil {
+		if spec.Size, err = parseVolumeSize(cmd, *size); err != nil {
 			return volume.Info{}, err
 		}
 		if *stripeCount > wire.MaxStripeCount {
@@ -238,7 +239,7 @@ func volumeResizeCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "resize NAME --size SIZE", Short: "Grow or shrink a volume", Args: cobra.ExactArgs(1)}
 	flag, maxFiles := cmd.Flags().String("size", "", sizeHelp), maxFilesFlag(cmd)
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
-		size, err := parseVolumeSize(*flag)
+		size, err := parseVolumeSize(cmd, *flag)
 		if err != nil {
 			return volume.Info{}, err
 		}

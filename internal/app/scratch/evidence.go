@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,8 @@ func (pr *Printer) leaveEvidence(ctx context.Context, s *vfs.Session, p *Purge, 
 	if p.topIno == 0 || ctx.Err() != nil {
 		return err
 	}
-	notice := purgelog.Notice{Dir: p.topIno, Path: p.Exclude.top, UnusedSeconds: age.Seconds(), Exclude: p.Exclude.patterns,
+	next := cmp.Or(pr.Announced, &p.Exclude)
+	notice := purgelog.Notice{Dir: p.topIno, Path: p.Exclude.top, UnusedSeconds: age.Seconds(), Exclude: next.patterns,
 		FromRoot: p.Exclude.paths.fromRoot}
 	if err := purgelog.Publish(ctx, s, pr.Record, notice); err != nil {
 		p.warn(fmt.Sprintf("`capstan find --expiring` will not know of this purge: %v", err))

@@ -63,9 +63,10 @@ type Printer struct {
 	On       time.Time   // list what a purge at this time would delete; zero: now
 	Lists    *OwnerLists // may be nil
 
-	Record      string    // the name under which a purge leaves its list and its notice; may be empty
-	Spill       io.Writer // gets the lines of that list that cannot be stored
-	MayBeMonths bool      // the age was given as a few minutes
+	Record      string      // the name under which a purge leaves its list and its notice; may be empty
+	Announced   *Exemptions // those that the notice gives for the next run; nil: those of this run
+	Spill       io.Writer   // gets the lines of that list that cannot be stored
+	MayBeMonths bool        // the age was given as a few minutes
 
 	mu      sync.Mutex
 	out     *bufio.Writer

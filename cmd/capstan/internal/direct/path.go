@@ -34,7 +34,7 @@ func CheckPath(name string) error {
 // CheckSubdir refuses a directory to mount that its user has meant from the working directory.
 func CheckSubdir(name string) error {
 	if (name == "." || strings.HasPrefix(name, "./")) && worksOnAMount() {
-		return fmt.Errorf("--subdir %q would count from the root of the file system, and not from the working directory: "+
+		return fmt.Errorf("the subdir %q would count from the root of the file system, and not from the working directory: "+
 			"begin the path with a slash", name)
 	}
 	return nil

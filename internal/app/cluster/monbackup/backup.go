@@ -68,23 +68,34 @@ func (s Snapshot) summary() (Summary, error) {
 }
 
 // Save writes the newest state that any monitor has to path. It needs no quorum, and it replaces
-// no file other than a backup.
+// no file other than a backup. That must be of the same cluster, unless it is sealed and so cannot be read.
 func Save(ctx context.Context, c *adminc.Client, path string) (Summary, error) {
-	if _, _, err := read(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	var earlier Summary
+	payload, sealed, err := read(path)
+	if err == nil && !sealed {
+		earlier, err = Snapshot{State: payload}.summary()
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Summary{}, fmt.Errorf("choose another file name: %w", err)
 	}
-	return take(ctx, c, func(kind mapfile.Kind, state []byte) error { return kind.Write(path, state) })
+	return take(ctx, c, func(s Summary, kind mapfile.Kind, state []byte) error {
+		if earlier.Epoch != 0 && earlier.Cluster != s.Cluster {
+			return fmt.Errorf("%s is a backup of the cluster %s, and this is %s: check --conf, or choose another file name",
+				path, earlier.Cluster, s.Cluster)
+		}
+		return kind.Write(path, state)
+	})
 }
 
 // Print is Save for a stream.
 func Print(ctx context.Context, c *adminc.Client, w io.Writer) (Summary, error) {
-	return take(ctx, c, func(kind mapfile.Kind, state []byte) error {
+	return take(ctx, c, func(_ Summary, kind mapfile.Kind, state []byte) error {
 		_, err := w.Write(kind.Encode(state))
 		return err
 	})
 }
 
-func take(ctx context.Context, c *adminc.Client, write func(mapfile.Kind, []byte) error) (Summary, error) {
+func take(ctx context.Context, c *adminc.Client, write func(Summary, mapfile.Kind, []byte) error) (Summary, error) {
 	var newest Snapshot
 	errs := []error{errors.New("no monitor sent its state")}
 	for _, a := range survey(ctx, c) {
@@ -103,9 +114,9 @@ func take(ctx context.Context, c *adminc.Client, write func(mapfile.Kind, []byte
 	case summary.Epoch == 0:
 		return summary, errors.New("the monitors that answer have not loaded a state: they need a quorum for that")
 	case newest.Sealed != nil:
-		return summary, write(mapfile.SealedBackup, newest.Sealed.State)
+		return summary, write(summary, mapfile.SealedBackup, newest.Sealed.State)
 	}
-	return summary, write(mapfile.Backup, newest.State)
+	return summary, write(summary, mapfile.Backup, newest.State)
 }
 
 // survey asks all monitors. If none answers at once, it gives them the time that a key service may need.
