@@ -60,6 +60,7 @@ type Coder struct {
 	// The work that can wait has pauses of its own, so that a full holder delays no rebuild.
 	movesPause, encodingPause backoff
 	fullHolder                wire.OSDID // that has refused such work last
+	heldBack                  bool       // addsToKeptShards has put off a conversion since the outlook changed
 
 	instances map[wire.OSDID]wire.Instance // of the holders of the present series (witnesses.go)
 	checked   clustermap.Rewind            // as stored under CheckedKey (rewind.go)
@@ -149,6 +150,7 @@ func (c *Coder) refresh() bool {
 	if outlook := c.describeHolders(); outlook != c.outlook { // what failed may succeed now
 		c.outlook, c.pause = outlook, backoff{}
 		c.movesPause, c.encodingPause = backoff{}, backoff{}
+		c.heldBack = false
 		c.moves.pause, c.conversions.pause, c.search.pause = backoff{}, backoff{}, backoff{}
 		for _, d := range c.damage {
 			d.pause = backoff{}

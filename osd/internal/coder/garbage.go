@@ -37,13 +37,13 @@ func (c *Coder) deleteDropped() {
 	c.delete(garbage)
 }
 
-func (c *Coder) mayBeNamedElsewhere(ref wire.ShardRef) bool { return ref.ID.Interval < c.KeepsBefore() }
+func (c *Coder) mayBeNamedElsewhere(id wire.Version) bool { return id.Interval < c.KeepsBefore() }
 
 // delete asks once. The holders' sweeps find what that misses.
 func (c *Coder) delete(garbage []placedShard) {
 	byHolder := map[wire.OSDID][]wire.ShardRef{}
 	for _, s := range garbage {
-		if c.env.Map.IsUp(s.holder) && !c.mayBeNamedElsewhere(s.ref) {
+		if c.env.Map.IsUp(s.holder) && !c.mayBeNamedElsewhere(s.ref.ID) {
 			byHolder[s.holder.ID] = append(byHolder[s.holder.ID], s.ref)
 		}
 	}
@@ -64,7 +64,7 @@ func (c *Coder) OnQuery(from wire.OSDID, m *wire.ShardQuery) {
 	var garbage []wire.ShardRef
 	for _, ref := range m.Shards {
 		placing := c.rules.placing(ref.Object) || c.rules.placesDirectly(ref.ID)
-		if ref.ID.Interval > c.Set.Interval || placing || c.Busy(ref.Object) || !c.owns(ref.Object) || c.mayBeNamedElsewhere(ref) {
+		if ref.ID.Interval > c.Set.Interval || placing || c.Busy(ref.Object) || !c.owns(ref.Object) || c.mayBeNamedElsewhere(ref.ID) {
 			continue
 		}
 		if blocks, err := c.Objects.BlockMap(ref.Object); err == nil && !blocks.Names(ref.ID) {

@@ -113,6 +113,20 @@ func (c *Coder) obstacle(a action) string {
 	return ""
 }
 
+// addsToKeptShards reports whether to convert an object now would take more room than it frees, because
+// the PG must keep its present shards (R13). A change of the profile is exempt, since the object may need
+// the new one for its protection.
+func (c *Coder) addsToKeptShards(s objectState) bool {
+	m := s.blocks
+	if m == nil || !c.basis.coding.On() || m.Code() != c.code() {
+		return false
+	}
+	isKept := func(shard blockmap.Shard) bool { return c.mayBeNamedElsewhere(shard.ID) }
+	takes := uint64(len(m.Shards)) * m.Code().ShardBytes(s.Size)
+	frees := uint64(c.basis.replicas) * s.Allocated
+	return takes > frees && slices.ContainsFunc(m.Shards, isKept)
+}
+
 // usualConversion is the one that the pool's setting asks for.
 func (c *Coder) usualConversion() action {
 	if c.basis.coding.On() {
@@ -174,7 +188,7 @@ func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []
 
 // describeHolders changes whenever work that has failed deserves another attempt.
 func (c *Coder) describeHolders() string {
-	text := fmt.Append(nil, c.env.Map.NearFull, c.basis, c.wanted)
+	text := fmt.Append(nil, c.env.Map.NearFull, c.basis, c.wanted, c.KeepsBefore())
 	for _, id := range c.holderIDs() {
 		o := c.env.Map.OSDs[id]
 		text = fmt.Append(text, id, o.Up, o.In, o.BootEpoch)

@@ -194,6 +194,9 @@ func (c *Coder) Stat() *wire.CodingStat {
 	if s.Waits == "" && (s.WaitingBytes > 0 && c.encodingPause.refused || s.Misplaced > 0 && c.movesPause.refused) {
 		s.Waits = fmt.Sprintf("osd.%d is nearly full", c.fullHolder)
 	}
+	if s.Waits == "" && s.WaitingBytes > 0 && c.heldBack {
+		s.Waits = "the old shards cannot be freed yet (PG_UNCONFIRMED)"
+	}
 	s.LostNames = c.lostNames(s.Lost)
 	if len(t.groups) == 0 && len(c.damage) == 0 {
 		s.SpareOSDs, s.SpareDomains = 0, 0

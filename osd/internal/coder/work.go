@@ -139,6 +139,9 @@ func (c *Coder) beginTask() {
 			c.finish(t)
 		case c.obstacle(s.conversion) != "":
 			c.abandon(t)
+		case c.addsToKeptShards(s):
+			c.heldBack = true
+			c.abandon(t)
 		case s.conversion == decode:
 			c.decode(t, s.blocks)
 		case s.conversion == compress:

@@ -18,7 +18,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		out = append(out, warn(code, subject, do, format, a...))
 	}
 	if om.Full {
-		add("OSD_FULL", advice.Fullest(om), "", "%s is full: nothing can be written until something is deleted", advice.Fullest(om))
+		out = append(out, spaceWarning(om, "OSD_FULL", "is full: nothing can be written until something is deleted"))
 	}
 	if len(fm.Ranks) == 0 {
 		add("RANK_NONE", "rank 0", launcher.AddMDS(fm.MaxRanks), "no rank")
@@ -83,9 +83,19 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		add("PG_DEGRADED", "cluster", "", "%d of %d PGs with too few replicas", n, pgs.Total)
 	}
 	if om.NearFull && !om.Full {
-		add("OSD_NEARFULL", advice.Fullest(om), "", "%s is nearly full", advice.Fullest(om))
+		out = append(out, spaceWarning(om, "OSD_NEARFULL", "is nearly full"))
 	}
 	return out
+}
+
+// spaceWarning describes the fullest OSD. While shards are kept for an absent OSD, deleting may not help.
+func spaceWarning(om *clustermap.OSDMap, code, state string) Warning {
+	name := advice.Fullest(om)
+	w := warn(code, name, "", "%s %s", name, state)
+	if reason := WhyShardsAreAwaited(om); reason != "" {
+		w.Do = "deleting older files frees none of their shards while " + reason + ", so end that warning first; " + w.Do
+	}
+	return w
 }
 
 // needed reports whether any PG names the OSD, or awaits it.
