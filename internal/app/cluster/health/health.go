@@ -66,6 +66,7 @@ func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
 	h.Encryption = found.encrypted
 	h.delayed = found.delayed
 	explainSpace(ctx, c, h.Warnings)
+	cautionBeforeStarts(s.maps.OSD, h.Warnings)
 	if c.ClientKey {
 		h.Note = connect.DaemonsNotChecked
 	}

@@ -25,10 +25,11 @@ func (s *Status) adviseOnDisks() {
 		awaited[fmt.Sprintf("osd.%d", id)] = true
 	}
 	missingWith := s.monitorsMissingWith()
+	readmitted := readmittedNames(s.maps.OSD)
 	for _, list := range [][]Warning{s.Warnings, s.ofMaps} {
 		for i, w := range list {
 			switch {
-			case w.Code != "OSD_DOWN":
+			case w.Code != "OSD_DOWN", readmitted[w.Subject]:
 			case awaited[w.Subject]:
 				list[i].Do += "; keep its disk, which may have the newest copy of some PGs" + lastResort
 			case missingWith[w.Subject] != "":

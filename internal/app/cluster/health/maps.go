@@ -59,7 +59,9 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		}
 		name := fmt.Sprintf("osd.%d", id)
 		do := nextStep(notes[id], launcher.Start(name))
-		if (!o.In || o.Reweight == 0) && !needed(om, id) && !refusesMap(o, notes[id]) {
+		if o.Readmitted() {
+			do = readmittedStep(id, launcher.Start(name))
+		} else if (!o.In || o.Reweight == 0) && !needed(om, id) && !refusesMap(o, notes[id]) {
 			do += fmt.Sprintf("; no PG needs it: `capstan osd rm %d` when it will not come back", id)
 		}
 		add("OSD_DOWN", name, do, "%s", describeDown(om, id, notes[id]))
@@ -85,6 +87,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 	if om.NearFull && !om.Full {
 		out = append(out, spaceWarning(om, "OSD_NEARFULL", "is nearly full"))
 	}
+	cautionBeforeStarts(om, out)
 	return out
 }
 

@@ -150,6 +150,7 @@ func fetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if err := s.addCA(ctx, e, m); err != nil {
 		return nil, err
 	}
+	s.guardReadmitted()
 	sortWarnings(s.Warnings)
 	return s, nil
 }

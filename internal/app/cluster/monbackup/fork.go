@@ -137,7 +137,7 @@ func (r *Recovery) CheckShards(restored *clustermap.OSDMap) error {
 		"To save those first:\n"+
 		"  1. Keep every server with an OSD that refuses the map stopped until step 4 is done.\n"+
 		"  2. Put back the monitors' directories of the other servers, and start those.\n"+
-		"  3. Run `capstan osd readmit N --yes --force` for each refusing OSD, and `capstan osd out N` if I/O still waits. "+
+		"  3. Run `capstan osd readmit N --yes --force` and `capstan osd out N` for each refusing OSD. "+
 		"Mount, and copy the files.\n"+
 		"  4. Repeat the restore from its first step, and add `--without %[2]s --force`.\n"+
 		"See \"Save the files of both histories\" in docs/guides/backup.md", shortfall, clustermap.OSDNames(readmitted))

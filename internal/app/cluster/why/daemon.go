@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/advice"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
 )
 
@@ -57,7 +58,7 @@ func (s *snapshot) at(name string) string {
 
 // daemon explains why a daemon is down or does not answer. It returns nil for one that works.
 func (s *snapshot) daemon(name string) *Link {
-	l := &Link{At: s.at(name), Do: "start it: " + s.launcher.Start(name)}
+	l := &Link{At: s.at(name), Do: advice.BeforeAnyStart(s.om) + "start it: " + s.launcher.Start(name)}
 	pid, alive := s.devProcess(name)
 	switch err := s.silent[name]; {
 	case pid != 0 && !alive:

@@ -50,3 +50,11 @@ func TestAQuarantinedOSDIsNotToBeStarted(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestAReadmittedOSDIsNotSimplyToBeStarted(t *testing.T) {
+	om := &clustermap.OSDMap{OSDs: map[wire.OSDID]clustermap.OSD{2: {ID: 2, RefusedAt: 9}}}
+	s := newSnapshot(&adminc.Client{Maps: func() adminc.Maps { return adminc.Maps{OSD: om, FS: &clustermap.FSMap{}} }})
+	if do := s.daemon("osd.2").Do; !strings.HasPrefix(do, "leave the servers of osd.2 stopped") {
+		t.Error(do)
+	}
+}
