@@ -28,7 +28,8 @@ func TestAnAcceptedObjectIsNoLongerLost(t *testing.T) {
 			if _, errno := w.readRange("o", mib-1, 1); errno != object.EIO {
 				t.Fatalf("the last byte has errno %d", errno)
 			}
-			for _, e := range w.osds[0].pgs[testPG].coder.LostRanges("o") {
+			lostRanges, _ := w.osds[0].pgs[testPG].coder.DivideLost("o", nil)
+			for _, e := range lostRanges {
 				clear(data[e.Off:][:e.Len])
 			}
 			r := w.op("o", wire.ObjOp{Kind: wire.ObjAcceptLoss})

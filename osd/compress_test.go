@@ -205,7 +205,7 @@ func TestOnlyTheFramesOfLostShardsAreLost(t *testing.T) {
 	if _, errno := w.readRange("o", mib-1, 1); errno != object.EIO {
 		t.Fatalf("the last byte has errno %d", errno)
 	}
-	lost := w.osds[0].pgs[testPG].coder.LostRanges("o")
+	lost, _ := w.osds[0].pgs[testPG].coder.DivideLost("o", nil)
 	if len(lost) == 0 || lost[0].Off < mib/4 {
 		t.Fatalf("lost: %v", lost)
 	}

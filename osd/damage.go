@@ -36,7 +36,7 @@ func (o *OSD) Undamaged(id wire.PGID) (pgNum uint32, sound bool) {
 	}
 	broken, _ := p.repairs.Broken()
 	coding := p.coder.Stat()
-	shardsSound := coding == nil || coding.Counted && coding.Lost == 0
+	shardsSound := coding == nil || coding.Counted && coding.Lost == 0 && !p.coder.AnyUnchecked()
 	unmarked := !o.env.Map.HadLoss(id) && (!p.mayHaveMarks() || p.lostCount.None())
 	return p.pgNum, broken == 0 && shardsSound && unmarked
 }
@@ -90,22 +90,31 @@ type unreadable struct {
 	stranded map[string]lostdata.Ranges
 }
 
-// findUnreadable collects what the core knows.
-func (p *pg) findUnreadable(head string, h layers.Head) *unreadable {
+// findUnreadable collects what the core knows of an operation's object. It returns nil if the operation
+// must first wait for the holders of shards that no audit has checked.
+func (p *pg) findUnreadable(q *op, h layers.Head) *unreadable {
+	names := []string{q.msg.Object}
+	for _, id := range h.Layers {
+		names = append(names, wire.LayerName(id, q.msg.Object))
+	}
+	if q.inspection == nil {
+		q.inspection = p.coder.Inspect(names, p.runParked)
+	}
+	if q.inspection == nil || q.inspection.Running() {
+		q.why = whyShards
+		return nil
+	}
 	u := &unreadable{objects: p.objects, ranges: map[string]lostdata.Ranges{}, stranded: map[string]lostdata.Ranges{}}
-	add := func(name string) {
-		u.ranges[name] = p.objects.Lost(name).Union(p.coder.LostRanges(name))
-		u.stranded[name] = p.coder.StrandedRanges(name)
+	for _, name := range names {
+		lost, stranded := p.coder.DivideLost(name, q.inspection)
+		u.ranges[name] = p.objects.Lost(name).Union(lost)
+		u.stranded[name] = stranded
 		if p.repairs.Unfound(name) {
 			u.unfound = append(u.unfound, name)
 		}
 		if len(u.ranges[name])+len(u.stranded[name]) > 0 || p.repairs.Unfound(name) || p.objects.Revived(name) {
 			u.names = append(u.names, name)
 		}
-	}
-	add(head)
-	for _, id := range h.Layers {
-		add(wire.LayerName(id, head))
 	}
 	return u
 }
@@ -130,8 +139,12 @@ func (u *unreadable) revived(name string) []wire.Extent {
 func (p *pg) readUnreadable(q *op) bool {
 	m := q.msg
 	h, headErr := p.objects.Head(m.Object)
-	u := p.findUnreadable(m.Object, h)
-	undecided := m.Ops[0].Excl && slices.ContainsFunc(u.names, p.coder.MayReturn)
+	u := p.findUnreadable(q, h)
+	if u == nil {
+		return false
+	}
+	mayReturn := func(name string) bool { return p.coder.MayReturn(name, q.inspection) }
+	undecided := m.Ops[0].Excl && slices.ContainsFunc(u.names, mayReturn)
 	w := p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) {
 		outdated := false
 		v, err := layers.At(s, m.Object, h, cmp.Or(m.Snap, math.MaxUint64))

@@ -196,7 +196,10 @@ func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
 		if id := wire.SnapID(first.Off); id != 0 && !slices.Contains(head.Layers, id) {
 			head.Layers = append(slices.Clip(head.Layers), id)
 		}
-		damage := p.findUnreadable(m.Object, head)
+		damage := p.findUnreadable(q, head)
+		if damage == nil {
+			return nil, true
+		}
 		damage.limitRescue(func(bytes uint64) bool { return p.mayPreserve(m, bytes) })
 		return p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) { w.changes, w.err = damage.accept(s) }), true
 	case len(muts) == 0 || m.Keep == nil && len(head.Layers) == 0:

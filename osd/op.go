@@ -26,13 +26,14 @@ type op struct {
 	why    string    // what it waits for, for people
 	failed *fetching // its last read outside the core, if that met damage
 
-	overtaken bool // by a write, before its read outside the core began
-	layers    *layerWork
-	searches  int // repairs that it has begun for pieces that its layers must take
-	shards    *shardFetch
-	direct    *coder.DirectWrite
-	ticket    *throttle.Ticket[wire.Instance] // of a large write
-	resumedAt int64                           // when it left the backlog
+	overtaken  bool // by a write, before its read outside the core began
+	layers     *layerWork
+	searches   int // repairs that it has begun for pieces that its layers must take
+	shards     *shardFetch
+	inspection *coder.Inspection
+	direct     *coder.DirectWrite
+	ticket     *throttle.Ticket[wire.Instance] // of a large write
+	resumedAt  int64                           // when it left the backlog
 }
 
 func (q *op) waiter() pglog.Waiter { return pglog.Waiter{Conn: uint64(q.conn), Tid: q.tid} }

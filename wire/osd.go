@@ -548,6 +548,8 @@ type PGObject struct {
 	Layers   string `wire:"optional,3"` // its record of layers, if it has one
 	Lost     bool   `wire:"optional,3"` // some of its data was in a lost PG or in lost shards
 	Damage   Damage `wire:"optional,4"`
+	// Unchecked says that it may lack shards of which the primary knows nothing yet. ObjUnreadable finds out.
+	Unchecked bool `wire:"optional,7"`
 }
 
 // PGListed answers PGList, sorted by name, with the newest state, committed or not. Errno:

@@ -59,7 +59,7 @@ func AcceptDamage(ctx context.Context, o DamagedObjects, p fsck.Params, paths []
 	}
 	for _, ofFile := range s.objects {
 		for _, o := range ofFile {
-			if len(paths) == 0 && !o.certain { // revived, or marked past the end of a file
+			if len(paths) == 0 && !o.certain { // revived, unchecked, or marked past the end of a file
 				objects[o.id] = true
 			}
 		}

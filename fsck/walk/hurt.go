@@ -156,12 +156,16 @@ func (s *survey) takeObjects(pool uint32, objs []wire.PGObject) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range objs {
+		_, name := wire.ParseLayer(o.Name)
+		ino, index, isData := wire.ParseDataObject(name)
 		cause := causeOf(o)
+		certain := o.Lost || cause != "" && cause != CausePGLost
+		if o.Unchecked && isData && !certain { // it is listed only if findRanges meets a loss
+			cause = CauseShardsLost
+		}
 		if cause == "" {
 			continue
 		}
-		_, name := wire.ParseLayer(o.Name)
-		ino, index, isData := wire.ParseDataObject(name)
 		if pool == s.p.MetaPool || !isData {
 			if kind, _, _ := mds.MetaObject(name); kind != mds.MetaDir || cause == CauseUndecided { // reading the tree shows the others
 				s.lines = append(s.lines, Hurt{In: inLive, Cause: CauseObject, Note: fmt.Sprintf("object %s: %s", o.Name, cause)})
@@ -173,7 +177,7 @@ func (s *survey) takeObjects(pool uint32, objs []wire.PGObject) {
 		}
 		id := wire.ObjectID{Pool: pool, Name: name}
 		h := cmp.Or(s.objects[ino][id], &hurtObject{id: id, index: index, cause: cause})
-		h.certain = h.certain || o.Lost || cause != CausePGLost
+		h.certain = h.certain || certain
 		s.objects[ino][id] = h
 	}
 }

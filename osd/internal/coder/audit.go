@@ -72,6 +72,10 @@ type probe struct {
 	series  *series // for which the shard is a witness, or nil
 }
 
+func (p probe) confirmedBy(r *wire.ShardReply) bool {
+	return r.Status == wire.ShardOK && r.CRC == p.shard.CRC
+}
+
 func (c *Coder) isCurrent(a *auditee) bool { return c.env.Map.OSDs[a.holder.ID].Instance == a.instance }
 
 // auditeeOf returns the record of the present process of a holder that is up.
@@ -239,7 +243,7 @@ func (c *Coder) takeProbe(p probe, reply *wire.ShardReply) {
 	}
 	s.salvaged = s.salvaged || reply.Salvaged
 	switch {
-	case reply.Status == wire.ShardOK && reply.CRC == p.shard.CRC:
+	case p.confirmedBy(reply):
 		if p.series != nil {
 			p.series.seen = true
 		}

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// maxDamaged limits the damaged objects that a PG remembers. The next scrub finds the others.
+	// maxDamaged limits the damaged objects that a PG remembers. The next audit or scrub finds the
+	// others, and inspect.go answers for them meanwhile.
 	maxDamaged       = 1024
 	maxRepairPauseNs = 3600 * second
 )

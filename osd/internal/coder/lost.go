@@ -46,18 +46,6 @@ func (c *Coder) lostNames(count uint64) []string {
 	return names
 }
 
-// LostRanges returns the bytes of an object that cannot be read for lack of shards.
-func (c *Coder) LostRanges(name string) []wire.Extent {
-	lost, _ := c.divideLost(name)
-	return lost
-}
-
-// StrandedRanges returns the other coded bytes of a lost object.
-func (c *Coder) StrandedRanges(name string) []wire.Extent {
-	_, readable := c.divideLost(name)
-	return readable
-}
-
 // unusable returns the bytes that each shard is known to lack. A shard whose holder is in a worse
 // state than the given one lacks all. The damage may be nil.
 func (c *Coder) unusable(m *blockmap.Map, d *damage, worst sourceState) []lostdata.Ranges {
@@ -89,17 +77,19 @@ func (c *Coder) worstRow(d *damage, worst sourceState) []wire.Version {
 	return nil
 }
 
-// divideLost divides the coded bytes of an object that has rows with fewer than K blocks. The missing
+// DivideLost divides the coded bytes of an object that has rows with fewer than K blocks. The missing
 // data blocks of those rows are lost, with the frames that touch them. The others are readable.
-func (c *Coder) divideLost(name string) (lost, readable lostdata.Ranges) {
-	if !c.Lost(name) {
+// The inspection may be nil.
+func (c *Coder) DivideLost(name string, in *Inspection) (lost, readable lostdata.Ranges) {
+	d := c.damageWith(name, in)
+	if !c.lostWith(name, d) {
 		return nil, nil
 	}
 	m, err := c.Objects.BlockMap(name)
 	if err != nil {
 		return []wire.Extent{{Len: wire.MaxObjectBytes}}, nil
 	}
-	lacks := c.unusable(m, c.damageOf(name), down)
+	lacks := c.unusable(m, d, down)
 	undecodable := lostdata.InAtLeast(m.M+1, lacks...)
 	for i := range lacks {
 		lacks[i] = lostdata.InAtLeast(2, lacks[i], undecodable)
@@ -118,8 +108,8 @@ func (c *Coder) divideLost(name string) (lost, readable lostdata.Ranges) {
 }
 
 // MayReturn reports whether a lost object has shards on OSDs that are out, but still have their disks.
-func (c *Coder) MayReturn(name string) bool {
+func (c *Coder) MayReturn(name string, in *Inspection) bool {
 	m, err := c.Objects.BlockMap(name)
 	isOut := func(s blockmap.Shard) bool { return c.holderState(s.Holder) == out }
-	return err == nil && c.Lost(name) && slices.ContainsFunc(m.Shards, isOut)
+	return err == nil && c.lostWith(name, c.damageWith(name, in)) && slices.ContainsFunc(m.Shards, isOut)
 }

@@ -129,9 +129,12 @@ func (c *Coder) leastSpare() int {
 }
 
 // Lost reports whether a row of an object has fewer than K good blocks on OSDs that are up or expected back.
-func (c *Coder) Lost(name string) bool {
+func (c *Coder) Lost(name string) bool { return c.lostWith(name, c.damageOf(name)) }
+
+// lostWith is Lost for the given damage, which may be nil.
+func (c *Coder) lostWith(name string, d *damage) bool {
 	m, err := c.Objects.BlockMap(name)
-	return err != nil || m != nil && len(c.sound(m.Shards, c.worstRow(c.damageOf(name), down), down)) < m.K
+	return err != nil || m != nil && len(c.sound(m.Shards, c.worstRow(d, down), down)) < m.K
 }
 
 // spareDomains is how many failure domains may fail, the worst ones, with k of the holders left.
