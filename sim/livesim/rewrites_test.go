@@ -2,6 +2,7 @@ package livesim
 
 import (
 	"errors"
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -111,6 +112,39 @@ func TestAReturnLeavesTheOldOrTheNewVersion(t *testing.T) {
 					})
 				})
 			}
+		}
+	}
+}
+
+// The program has seen its writes succeed, under space grants that end with the eviction.
+func TestAReturnToAFullClusterLeavesTheOldVersion(t *testing.T) {
+	rewrites := map[string]func(o outage) error{
+		"deletion": func(o outage) error {
+			return errors.Join(o.away.remove("d/a"), o.away.writeFile("d/a", large("new")))
+		},
+		"early rename": func(o outage) error {
+			f := o.mustOpen(o.away, "d/tmp")
+			return errors.Join(o.away.rename("d/tmp", "d/a"), f.write(large("new"), 0))
+		},
+	}
+	for name, rewrite := range rewrites {
+		for full, want := range map[bool][]byte{true: []byte("old"), false: large("new")} {
+			t.Run(fmt.Sprintf("%s, full: %v", name, full), func(t *testing.T) {
+				duringOutage(t, func(o outage) {
+					o.delegate("d")
+					o.away.setCut(true)
+					o.must(rewrite(o))
+					o.peer.expect("d/a", []byte("old")) // and so has the other evicted
+					o.full.Store(full)
+					time.Sleep(time.Minute)
+					o.away.setCut(false)
+					time.Sleep(time.Minute)
+					o.peer.expect("d/a", want)
+					if losses := o.away.Losses().Losses; (len(losses) > 0) != full {
+						o.Errorf("the losses are %+v", losses)
+					}
+				})
+			})
 		}
 	}
 }

@@ -60,6 +60,8 @@ func (r *reclaim) replay(o *op.Op) {
 	rewritten := r.findRewrites(steps, last)
 	withholds := func(ch *strandedChange) bool { return r.mustWithhold(ch, births) || r.isRescued(o, moves, ch) }
 	if len(rewritten) > 0 {
+		release := r.reserveSpace(o, steps, rewritten)
+		defer release()
 		r.foreseeConflicts(o, steps, births)
 		r.rehearse(steps, withholds, rewritten)
 	}

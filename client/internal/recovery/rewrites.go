@@ -18,6 +18,8 @@ type rewrite struct {
 	// whole says that a rename has replaced the old version by a file that is closed. Otherwise any later change of the
 	// program may belong to the new version, since the first use of the name may be a test or a placeholder.
 	whole bool
+	// lacksSpace says that the OSDs have no room for data that may belong to the new version.
+	lacksSpace bool
 }
 
 // rewrites has the removals that destroy an older file, or the new version of one, and that later changes need.
@@ -69,6 +71,9 @@ func (ch *strandedChange) subject() wire.Ino {
 // losesNewVersion reports whether what takes the place of a file after a removal may not be restored whole.
 func (r *reclaim) losesNewVersion(removal *strandedChange, all rewrites) bool {
 	w, found := all[removal]
+	if w.lacksSpace {
+		return true
+	}
 	if !found || w.maker == nil {
 		return found && r.firstLoss != 0
 	}
