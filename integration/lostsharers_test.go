@@ -62,6 +62,30 @@ func TestALostLockGoesByTheOpenFile(t *testing.T) {
 			starter(`holder("change()")`, ioError)
 			starter("change()", "ok")
 		},
+		"the starter closes the file after the loss": func(_ *testing.T, starter, _ program, lose func()) {
+			starter(`f = flocked(); holder = daemon()`, "ok")
+			lose()
+			starter(`copy = os.dup(f); libc.close(f); change()`, ioError)
+			starter(`libc.close(copy); change()`, "ok")
+			starter(`holder("change()")`, ioError)
+		},
+		"the starter closes the file and opens it again": func(_ *testing.T, starter, _ program, lose func()) {
+			starter(`f = ofd_locked(); holder = daemon()`, "ok")
+			lose()
+			starter(`libc.close(f); os.open("lock", os.O_RDWR); change()`, "ok")
+			starter(`holder("change()")`, ioError)
+		},
+		"the starter leaves the file to a new daemon": func(_ *testing.T, starter, _ program, lose func()) {
+			starter(`f = flocked()`, "ok")
+			lose()
+			starter(`holder = daemon(); libc.close(f); change()`, "ok")
+			starter(`holder("change()")`, ioError)
+		},
+		"the starter keeps only a mapping": func(_ *testing.T, starter, _ program, lose func()) {
+			starter(`f = flocked(); holder = daemon(); libc.mmap(None, 4096, 1, 1, f, 0)`, "ok")
+			lose()
+			starter(`libc.close(f); change()`, ioError)
+		},
 		"the daemon has only a mapping": func(_ *testing.T, starter, reader program, lose func()) {
 			starter(`f = flocked(); libc.mmap(None, 4096, 1, 1, f, 0); os.close(f); holder = daemon()`, "ok")
 			reader(`view = mmap.mmap(os.open("lock", os.O_RDONLY), 4, prot=mmap.PROT_READ)`, "ok")

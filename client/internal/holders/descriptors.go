@@ -64,20 +64,28 @@ func rightsOf(link string) uint32 {
 	return st.Mode & (mayRead | mayWrite)
 }
 
-// descriptorsOf lists those of a process. It has none if it has ended or is hidden. A process with very many
-// descriptors gets more time for as long as the listing advances.
-func descriptorsOf(pid uint32, mount *mountstate.State) (found []descriptor) {
+// A listing has descriptors of a process. Unless it is complete, the process may have others.
+type listing struct {
+	found    []descriptor
+	complete bool
+}
+
+// descriptorsOf lists those of a process. It finds none if the process has ended or is hidden. A process with very
+// many descriptors gets more time for as long as the listing advances.
+func descriptorsOf(pid uint32, mount *mountstate.State) listing {
 	const batch = 1024
 	dir := fmt.Sprintf("/proc/%d/fd/", author.LiveThread(pid))
 	names, _ := inTime(func() []string { return namesIn(dir) })
+	all := listing{complete: len(names) > 0} // a failed look and an ended thread both show none
 	for some := range slices.Chunk(names, batch) {
-		more, finished := inTime(func() []descriptor { return onDevice(pid, dir, some, mount) })
+		more, finished := inTime(func() listing { return onDevice(pid, dir, some, mount) })
+		all.found = append(all.found, more.found...)
+		all.complete = all.complete && more.complete
 		if !finished {
 			break
 		}
-		found = append(found, more...)
 	}
-	return found
+	return all
 }
 
 func namesIn(dir string) (names []string) {
@@ -92,18 +100,21 @@ func namesIn(dir string) (names []string) {
 }
 
 // onDevice uses only the kernel's cached attributes, so it sends no request to any file system.
-func onDevice(pid uint32, dir string, names []string, mount *mountstate.State) (found []descriptor) {
+func onDevice(pid uint32, dir string, names []string, mount *mountstate.State) listing {
+	all := listing{complete: true}
 	for _, name := range names {
 		var st unix.Statx_t
 		fd, err := strconv.Atoi(name)
 		if err != nil || unix.Statx(unix.AT_FDCWD, dir+name, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st) != nil {
-			continue // it was closed meanwhile
+			all.complete = false // it was closed meanwhile, perhaps after a dup to a number that is not listed
+			continue
 		}
 		if unix.Mkdev(st.Dev_major, st.Dev_minor) == mount.Dev {
-			found = append(found, descriptor{pid: pid, fd: fd, ino: mount.InoOf(st.Ino), rights: rightsOf(dir + name)})
+			d := descriptor{pid: pid, fd: fd, ino: mount.InoOf(st.Ino), rights: rightsOf(dir + name)}
+			all.found = append(all.found, d)
 		}
 	}
-	return found
+	return all
 }
 
 // A description is an open file description.

@@ -166,7 +166,7 @@ func ReadableFiles(pid uint32, mount *mountstate.State) (files map[wire.Ino]bool
 // filesOpenFor has a false entry for each file of which a process has a descriptor with these rights.
 func filesOpenFor(pid uint32, mount *mountstate.State, rights uint32) map[wire.Ino]bool {
 	files := map[wire.Ino]bool{}
-	for _, d := range descriptorsOf(pid, mount) {
+	for _, d := range descriptorsOf(pid, mount).found {
 		if d.rights&rights == rights {
 			files[d.ino] = false
 		}
@@ -197,15 +197,16 @@ type mappedRange struct {
 
 func mappingsOf(pid uint32, mount *mountstate.State) (found []mappedRange, visible bool) {
 	thread := author.LiveThread(pid)
-	type listing struct {
+	type contents struct {
 		text []byte
 		err  error
 	}
-	maps, finished := inTime(func() listing {
+	maps, finished := inTime(func() contents {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", thread))
-		return listing{text, err}
+		return contents{text, err}
 	})
-	if pid == 0 || !finished || errors.Is(maps.err, fs.ErrPermission) { // any other error says that it has ended
+	hasEnded := errors.Is(maps.err, fs.ErrNotExist) || errors.Is(maps.err, unix.ESRCH)
+	if pid == 0 || !finished || maps.err != nil && !hasEnded {
 		return nil, false
 	}
 	var links []string

@@ -24,7 +24,7 @@ type lostLock struct {
 	// Registry.mu guards these. The slices and the map are replaced and never changed.
 	searched bool              // all processes of the host have been examined
 	users    []uint32          // processes that had the file open then, or were found later
-	sharers  []author.Author   // those of them that have had the description with the lock
+	sharers  []author.Author   // those of them that have the description with the lock, or have ended with it
 	writable map[wire.Ino]bool // see GuardsPages; nil: not known yet
 }
 
@@ -80,20 +80,19 @@ func (r *Registry) all() (lost []*lostLock) {
 }
 
 // holdersOf returns the programs that rely on a lock. The first call examines all processes. A later one
-// looks again only if the search has found the file in a process that is no known sharer.
+// looks again only if the search has examined a known sharer, which may have closed the file, or has found the
+// file in another process.
 func (r *Registry) holdersOf(l *lostLock, search *Search) []author.Author {
 	r.mu.Lock()
 	searched, users, sharers := l.searched, l.users, l.sharers
 	r.mu.Unlock()
-	isNew := func(pid uint32) bool {
-		return !slices.ContainsFunc(sharers, func(a author.Author) bool { return a.Thread == pid && search.processes.Runs(a) })
-	}
+	isExamined := func(a author.Author) bool { return search.read[a.Thread] }
 	switch {
 	case r.state == nil, l.Locker.Thread == 0, search.ofOneProcess(l):
 		return search.holders(l, nil)
 	case !searched:
 		searched = search.examineAll(r.state)
-	case slices.ContainsFunc(search.users(l.Ino), isNew):
+	case len(search.users(l.Ino)) > 0, slices.ContainsFunc(sharers, isExamined):
 		search.examine(r.state, users)
 	default:
 		return search.holders(l, sharers)

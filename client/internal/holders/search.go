@@ -22,6 +22,7 @@ type Search struct {
 	writable  map[uint32]map[wire.Ino]bool // by process
 
 	hidden      map[uint32]bool // processes that the mount may not read
+	complete    map[uint32]bool // processes that have no other descriptors and mappings than those in byFile
 	rangeOwners map[mountstate.LockOwner]bool
 	probeErr    error // after one failure, the search does without probes
 }
@@ -39,6 +40,7 @@ func (s *Search) examine(state *mountstate.State, pids []uint32) {
 	if s.read == nil {
 		s.read = map[uint32]bool{}
 		s.hidden = map[uint32]bool{}
+		s.complete = map[uint32]bool{}
 		s.byFile = map[wire.Ino][]descriptor{}
 	}
 	for _, pid := range pids {
@@ -46,11 +48,14 @@ func (s *Search) examine(state *mountstate.State, pids []uint32) {
 			continue
 		}
 		s.read[pid] = true
-		for _, d := range descriptorsOf(pid, state) {
+		thread := author.LiveThread(pid)
+		descriptors := descriptorsOf(pid, state)
+		for _, d := range descriptors.found {
 			s.byFile[d.ino] = append(s.byFile[d.ino], d)
 		}
 		mappings, visible := mappingsOf(pid, state)
 		s.hidden[pid] = !visible
+		s.complete[pid] = descriptors.complete && visible && author.LiveThread(pid) == thread
 		for _, m := range mappings {
 			s.byFile[m.ino] = append(s.byFile[m.ino], m.descriptor)
 		}

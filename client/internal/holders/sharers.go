@@ -53,9 +53,32 @@ func (e evidence) sharers() (pids []uint32) {
 	return slices.Compact(pids)
 }
 
-// sharers returns the known sharers of a lock's open file, and those that the examined processes add.
+// excludes reports whether nothing that was found in a process can be the locked description. Unlike sharers, it
+// does not guess.
+func (e evidence) excludes(pid uint32) bool {
+	mayBeIts := func(d description) bool {
+		return slices.Contains(d.pids, pid) && (d.handle == 0 || slices.Contains(e.locked, d.handle))
+	}
+	return !slices.Contains(e.mappers, pid) && !slices.ContainsFunc(e.descriptions, mayBeIts)
+}
+
+// hasClosed reports whether a complete look shows that a running process no longer has the locked description.
+func (s *Search) hasClosed(sharer author.Author, found evidence) bool {
+	return s.processes.Runs(sharer) && s.complete[sharer.Thread] && found.excludes(sharer.Thread)
+}
+
+// sharers brings the known sharers of a lock's open file up to date with the examined processes.
 func (s *Search) sharers(state *mountstate.State, l *lostLock, known []author.Author) []author.Author {
 	found := s.gather(state, l)
+	hasClosed := func(sharer author.Author) bool { return s.hasClosed(sharer, found) }
+	if len(found.sharers()) == 0 && slices.ContainsFunc(known, hasClosed) {
+		s.examineAll(state) // a process that has made no call yet may have the file
+		found = s.gather(state, l)
+	}
+	// While the file is in no process that the mount can see, its last sharers stand for whoever has it.
+	if len(found.sharers()) > 0 {
+		known = slices.DeleteFunc(slices.Clone(known), hasClosed)
+	}
 	var all []author.Author
 	endedSessions := map[uint32]bool{}
 	for _, sharer := range known {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -46,6 +47,45 @@ func TestWhoSharesTheLockedDescription(t *testing.T) {
 	}
 }
 
+func TestOnlyProofReleasesASharer(t *testing.T) {
+	const unknown, locked, other = 0, 1, 2
+	self := uint32(os.Getpid())
+	has := func(handle uint64) evidence {
+		return evidence{descriptions: []description{{handle: handle, pids: []uint32{self}}}}
+	}
+	for name, c := range map[string]struct {
+		found          evidence
+		complete, want bool
+	}{
+		"nothing is left":        {evidence{}, true, true},
+		"another open file":      {has(other), true, true},
+		"the look has failed":    {evidence{}, false, false},
+		"the locked file":        {has(locked), true, false},
+		"the probe has failed":   {has(unknown), true, false},
+		"only a mapping is left": {evidence{mappers: []uint32{self}}, true, false},
+	} {
+		c.found.locked = []uint64{locked}
+		search := Search{complete: map[uint32]bool{self: c.complete}}
+		if got := search.hasClosed(author.Author{Thread: self}, c.found); got != c.want {
+			t.Errorf("%s: closed is %v", name, got)
+		}
+	}
+}
+
+func TestAListingThatMayLackADescriptorIsIncomplete(t *testing.T) {
+	const noProcess = 1 << 30
+	mount := &mountstate.State{Header: &mountstate.Header{}}
+	if descriptorsOf(noProcess, mount).complete {
+		t.Error("a failed listing is complete")
+	}
+	if !onDevice(0, "/proc/self/fd/", []string{"1"}, mount).complete {
+		t.Error("the listing of an open descriptor is incomplete")
+	}
+	if onDevice(0, "/proc/self/fd/", []string{"999999", "1"}, mount).complete {
+		t.Error("a listing is complete although a descriptor has vanished")
+	}
+}
+
 func TestAnInheritedDescriptorIsToldFromAnotherOpen(t *testing.T) {
 	path := t.TempDir() + "/lock"
 	shared, createErr := os.Create(path)
@@ -59,7 +99,7 @@ func TestAnInheritedDescriptorIsToldFromAnotherOpen(t *testing.T) {
 	}
 	self, other := uint32(os.Getpid()), uint32(child.Process.Pid)
 	mount := &mountstate.State{Header: &mountstate.Header{Dev: st.Dev}}
-	found := slices.DeleteFunc(append(descriptorsOf(self, mount), descriptorsOf(other, mount)...),
+	found := slices.DeleteFunc(append(descriptorsOf(self, mount).found, descriptorsOf(other, mount).found...),
 		func(d descriptor) bool { return d.ino != wire.Ino(st.Ino) })
 	all := describe(found)
 	exact := sameDescription(found[0], found[0]) // kcmp is allowed
