@@ -108,6 +108,10 @@ func (fs *fileSystem) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkO
 	if h == nil {
 		return fuse.EBADF
 	}
+	if h.isProbedBy(in.Pid) {
+		out.Lk = ownerAsRange(in.Owner)
+		return fuse.OK
+	}
 	l, st := lockOf(in)
 	if st != fuse.OK {
 		return st

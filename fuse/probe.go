@@ -2,12 +2,15 @@ package fuse
 
 import (
 	"encoding/binary"
+	"math"
+	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// After the loss of a lock, a probe copies other programs' descriptors and asks which handle each has. See
-// client/internal/holders/probe.go. The client may be locked meanwhile, so nothing here calls it.
+// After the loss of a lock, a probe copies other programs' descriptors and asks for the handle and the
+// lock owner of each. See client/internal/holders/probe.go. The client may be locked meanwhile, so nothing
+// here calls it.
 
 const handleIoctl = 0x8008ca20 // _IOR(0xca, 0x20, uint64)
 
@@ -29,6 +32,20 @@ func (h *handle) tellProbe(thread uint32, buf []byte) fuse.Status {
 	}
 	h.probes[thread]++
 	return fuse.OK
+}
+
+// isProbedBy reports whether a thread has asked for the handle, and has not closed its copy yet.
+func (h *handle) isProbedBy(thread uint32) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.probes[thread] > 0
+}
+
+// ownerAsRange answers a probe's GETLK with the owner that the request names. An offset has only 63 bits, so the
+// start carries the upper half, and the distance to the end the lower.
+func ownerAsRange(owner uint64) fuse.FileLock {
+	start := owner >> 32
+	return fuse.FileLock{Typ: syscall.F_WRLCK, Start: start, End: start + owner&math.MaxUint32}
 }
 
 // endsProbe reports whether a FLUSH is that of a probe's copy. It must not use up an error that is meant for a program.

@@ -118,6 +118,21 @@ func TestALostLockGoesByTheOpenFile(t *testing.T) {
 			starter(`server("change()"); socket.send_fds(x, [b"x"], [f])`, "done")
 			starter(`server("socket.recv_fds(y, 1, 1), change()")`, ioError)
 		},
+		"a server has received the descriptor of a POSIX lock": func(_ *testing.T, locker, _ program, lose func()) {
+			locker(`x, y = socket.socketpair(); server = daemon(); f = os.open("lock", os.O_RDWR)`, "ok")
+			locker(`fcntl.lockf(f, fcntl.LOCK_EX | fcntl.LOCK_NB); socket.send_fds(x, [b"x"], [f])`, "ok")
+			locker(`server("socket.recv_fds(y, 1, 1)")`, "done")
+			lose()
+			locker(`server("change()")`, "done")
+			locker("change()", ioError)
+		},
+		"a server has received the descriptor of an OFD lock": func(_ *testing.T, locker, _ program, lose func()) {
+			locker(`x, y = socket.socketpair(); server = daemon(); socket.send_fds(x, [b"x"], [ofd_locked()])`, "ok")
+			locker(`server("socket.recv_fds(y, 1, 1)")`, "done")
+			lose()
+			locker(`server("change()")`, ioError)
+			locker("change()", ioError)
+		},
 		"a stranger stores to a file that the holder has open": func(t *testing.T, holder, stranger program, lose func()) {
 			needsWaitingUnmap(t)
 			holder(`data = os.open("data", os.O_RDWR); flocked()`, "ok")

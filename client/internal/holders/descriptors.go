@@ -121,7 +121,7 @@ func onDevice(pid uint32, dir string, names []string, mount *mountstate.State) l
 type description struct {
 	sample descriptor
 	pids   []uint32 // that share it
-	handle uint64   // 0: not known
+	identity
 }
 
 // describe groups descriptors of one file. Those that the kernel refuses to compare count as different descriptions.

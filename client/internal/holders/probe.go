@@ -17,6 +17,10 @@ import (
 // /proc does not say which handle of the mount a descriptor has, but each request through the descriptor does.
 // So a probe copies the descriptor with pidfd_getfd(2), and asks the mount for the handle by an ioctl.
 //
+// Nor does a request for a range lock say whether its owner is a process or an open file. So the probe also sends
+// F_OFD_GETLK, which the mount answers with the owner that the kernel has given it. That is the owner of every OFD
+// lock of the open file.
+//
 // The probe is a process of its own. If the mount's process were killed while it had one of its own files
 // open, its exit would wait for ever for the reply to the FLUSH.
 
@@ -40,27 +44,33 @@ func init() {
 	os.Exit(0)
 }
 
-// handlesOf returns the handle of each descriptor, or 0 where the kernel does not let the mount copy it.
-func handlesOf(descriptors []descriptor, dev uint64) ([]uint64, error) {
+// An identity is what a probe learns of an open file description. A field is 0 if it is not known.
+type identity struct {
+	handle   uint64
+	ofdOwner uint64
+}
+
+// identitiesOf returns that of each descriptor. It is zero where the kernel does not let the mount copy it.
+func identitiesOf(descriptors []descriptor, dev uint64) ([]identity, error) {
 	var questions bytes.Buffer
 	for _, d := range descriptors {
 		fmt.Fprintln(&questions, dev, d.pid, d.fd)
 	}
 	probe := &exec.Cmd{Path: "/proc/self/exe", Args: []string{probeName}, Dir: "/", Stdin: &questions, Stderr: os.Stderr}
-	answers := make(chan []uint64, 1)
+	answers := make(chan []identity, 1)
 	ended := make(chan error, 1)
 	go func() { ended <- askProbe(probe, len(descriptors), answers) }()
 	select {
-	case handles, answered := <-answers:
+	case identities, answered := <-answers:
 		if !answered {
 			return nil, <-ended
 		}
 		// A copy delays the RELEASE that ends a stop. But its close may wait for a write-back, and that for our caller.
 		select {
 		case err := <-ended:
-			return handles, err
+			return identities, err
 		case <-time.After(patience):
-			return handles, nil
+			return identities, nil
 		}
 	case <-time.After(probeLimit):
 		return nil, fmt.Errorf("the probe has not answered within %v", probeLimit)
@@ -68,7 +78,7 @@ func handlesOf(descriptors []descriptor, dev uint64) ([]uint64, error) {
 }
 
 // askProbe runs a probe to its end. It sends all answers at once, or else none.
-func askProbe(probe *exec.Cmd, count int, answers chan<- []uint64) error {
+func askProbe(probe *exec.Cmd, count int, answers chan<- []identity) error {
 	defer close(answers)
 	output, err := probe.StdoutPipe()
 	if err != nil {
@@ -80,18 +90,18 @@ func askProbe(probe *exec.Cmd, count int, answers chan<- []uint64) error {
 	pid := uint32(probe.Process.Pid)
 	probes.Store(pid, true)
 	defer probes.Delete(pid)
-	handles := make([]uint64, count)
-	for i := range handles {
-		if _, err := fmt.Fscanln(output, &handles[i]); err != nil {
+	identities := make([]identity, count)
+	for i := range identities {
+		if _, err := fmt.Fscanln(output, &identities[i].handle, &identities[i].ofdOwner); err != nil {
 			return errors.Join(fmt.Errorf("read the probe's answer: %w", err), probe.Wait())
 		}
 	}
-	answers <- handles
+	answers <- identities
 	return probe.Wait()
 }
 
-// runProbe answers each line of questions with a handle. It closes its copies last, since that may wait. It runs
-// on one thread, by which the mount recognizes those closes.
+// runProbe answers each line of questions with an identity. It closes its copies last, since that may wait. It
+// runs on one thread, by which the mount recognizes those closes.
 func runProbe(questions io.Reader, answers io.Writer) (failure error) {
 	var copies []int
 	defer func() {
@@ -103,18 +113,19 @@ func runProbe(questions io.Reader, answers io.Writer) (failure error) {
 		}
 	}()
 	for {
-		var dev, handle uint64
+		var dev uint64
 		var pid, fd int
 		if _, err := fmt.Fscanln(questions, &dev, &pid, &fd); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return fmt.Errorf("read a question: %w", err)
 		}
-		if own, err := copyDescriptor(pid, fd); err == nil { // otherwise 0 says that the handle is not known
+		var id identity
+		if own, err := copyDescriptor(pid, fd); err == nil { // otherwise the identity is not known
 			copies = append(copies, own)
-			handle = askHandle(own, dev)
+			id = askIdentity(own, dev)
 		}
-		if _, err := fmt.Fprintln(answers, handle); err != nil {
+		if _, err := fmt.Fprintln(answers, id.handle, id.ofdOwner); err != nil {
 			return fmt.Errorf("write an answer: %w", err)
 		}
 	}
@@ -127,6 +138,16 @@ func copyDescriptor(pid, fd int) (int, error) {
 	}
 	own, err := unix.PidfdGetfd(process, fd, 0)
 	return own, errors.Join(err, unix.Close(process))
+}
+
+// askIdentity asks for the handle first, by which the mount recognizes the probe.
+func askIdentity(fd int, dev uint64) identity {
+	id := identity{handle: askHandle(fd, dev)}
+	query := unix.Flock_t{Type: unix.F_WRLCK}
+	if id.handle != 0 && unix.FcntlFlock(uintptr(fd), unix.F_OFD_GETLK, &query) == nil && query.Type == unix.F_WRLCK {
+		id.ofdOwner = uint64(query.Start)<<32 | uint64(query.Len-1) // see ownerAsRange in fuse/probe.go
+	}
+	return id
 }
 
 // askHandle returns 0 without an answer. It sends no ioctl to another file system, whose file may have the

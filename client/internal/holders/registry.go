@@ -19,7 +19,8 @@ type lostLock struct {
 	owner Owner
 
 	probed      atomic.Pointer[probed]
-	mappedSince sync.Map // has the files for which mayHaveMappedSince has said yes
+	isPOSIX     atomic.Bool // a probe has shown that its owner is no open file
+	mappedSince sync.Map    // has the files for which mayHaveMappedSince has said yes
 
 	// Registry.mu guards these. The slices and the map are replaced and never changed.
 	searched bool              // all processes of the host have been examined

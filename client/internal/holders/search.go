@@ -109,9 +109,12 @@ func (s *Search) readHandles(state *mountstate.State) {
 }
 
 // ofOneProcess reports whether a lock is taken for a POSIX lock, which cannot outlive its process. If the locker
-// has opened the file itself, the mount has not asked for the kind of lock, and looks for sharers in any case.
+// has opened the file itself, the mount has not asked for the kind of lock, and only a probe can tell.
 func (s *Search) ofOneProcess(l *lostLock) bool {
-	return !l.owner.Flock && !l.OFD && s.processes.Runs(l.Locker) && s.pidOf(l.Opener) != l.Locker.Thread
+	if l.owner.Flock || l.OFD || !s.processes.Runs(l.Locker) {
+		return false
+	}
+	return l.isPOSIX.Load() || s.pidOf(l.Opener) != l.Locker.Thread
 }
 
 // holders returns the programs that rely on a lock, for author.Processes.UnderLock. The list is never empty.

@@ -1,6 +1,7 @@
 package holders
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -62,6 +63,17 @@ func (e evidence) excludes(pid uint32) bool {
 	return !slices.Contains(e.mappers, pid) && !slices.ContainsFunc(e.descriptions, mayBeIts)
 }
 
+// provesPOSIX reports whether a range lock's owner is none of the open files through which it may have been taken.
+func (e evidence) provesPOSIX(owner uint64) bool {
+	for _, handle := range e.locked {
+		hasOtherOwner := func(d description) bool { return d.handle == handle && d.ofdOwner != 0 && d.ofdOwner != owner }
+		if !slices.ContainsFunc(e.descriptions, hasOtherOwner) {
+			return false
+		}
+	}
+	return e.mayBePOSIX && len(e.locked) > 0
+}
+
 // hasClosed reports whether a complete look shows that a running process no longer has the locked description.
 func (s *Search) hasClosed(sharer author.Author, found evidence) bool {
 	return s.processes.Runs(sharer) && s.complete[sharer.Thread] && found.excludes(sharer.Thread)
@@ -74,6 +86,9 @@ func (s *Search) sharers(state *mountstate.State, l *lostLock, known []author.Au
 	if len(found.sharers()) == 0 && slices.ContainsFunc(known, hasClosed) {
 		s.examineAll(state) // a process that has made no call yet may have the file
 		found = s.gather(state, l)
+	}
+	if found.provesPOSIX(l.owner.ID) {
+		l.isPOSIX.Store(true)
 	}
 	// While the file is in no process that the mount can see, its last sharers stand for whoever has it.
 	if len(found.sharers()) > 0 {
@@ -137,14 +152,17 @@ func (s *Search) gather(state *mountstate.State, l *lostLock) evidence {
 	}
 	slices.SortFunc(descriptors, compareDescriptors)
 	e.descriptions = describe(descriptors)
-	switch {
-	case len(locked) == 0:
-	case len(others) == 0:
-		for i := range e.descriptions {
-			e.descriptions[i].handle = locked[0].Handle
-		}
-	default:
+	if len(locked) == 0 {
+		return e
+	}
+	kindMatters := e.mayBePOSIX && len(s.users(l.Ino)) > 1
+	if len(others) > 0 || kindMatters {
 		s.identify(e.descriptions, l, state.Dev)
+	}
+	if len(others) == 0 {
+		for i, d := range e.descriptions {
+			e.descriptions[i].handle = cmp.Or(d.handle, locked[0].Handle)
+		}
 	}
 	return e
 }
@@ -179,10 +197,10 @@ func (s *Search) splitHandles(l *lostLock) (locked, others []handle) {
 type probed struct {
 	descriptions string
 	open         map[uint64]bool
-	handles      []uint64 // nil if the probe has failed
+	identities   []identity // nil if the probe has failed
 }
 
-// identify fills in the handles of descriptions, as far as a probe can learn them.
+// identify fills in the identities of descriptions, as far as a probe can learn them.
 func (s *Search) identify(descriptions []description, l *lostLock, dev uint64) {
 	now := &probed{descriptions: fmt.Sprint(descriptions), open: map[uint64]bool{}}
 	for _, h := range s.handles[l.Ino] {
@@ -195,11 +213,11 @@ func (s *Search) identify(descriptions []description, l *lostLock, dev uint64) {
 		for _, d := range descriptions {
 			samples = append(samples, d.sample)
 		}
-		now.handles, s.probeErr = handlesOf(samples, dev)
+		now.identities, s.probeErr = identitiesOf(samples, dev)
 		l.probed.Store(now)
 	}
-	for i, number := range now.handles {
-		descriptions[i].handle = number
+	for i, id := range now.identities {
+		descriptions[i].identity = id
 	}
 }
 

@@ -17,7 +17,9 @@ import (
 func TestWhoSharesTheLockedDescription(t *testing.T) {
 	const shell, job, reader, readersChild, orphan = 10, 11, 20, 21, 30
 	const unknown, locked, other = 0, 1, 2
-	open := func(handle uint64, pids ...uint32) description { return description{handle: handle, pids: pids} }
+	open := func(handle uint64, pids ...uint32) description {
+		return description{identity: identity{handle: handle}, pids: pids}
+	}
 	type all = []description
 	type pids = []uint32
 	for name, c := range map[string]struct {
@@ -51,7 +53,7 @@ func TestOnlyProofReleasesASharer(t *testing.T) {
 	const unknown, locked, other = 0, 1, 2
 	self := uint32(os.Getpid())
 	has := func(handle uint64) evidence {
-		return evidence{descriptions: []description{{handle: handle, pids: []uint32{self}}}}
+		return evidence{descriptions: []description{{identity: identity{handle: handle}, pids: []uint32{self}}}}
 	}
 	for name, c := range map[string]struct {
 		found          evidence
@@ -68,6 +70,29 @@ func TestOnlyProofReleasesASharer(t *testing.T) {
 		search := Search{complete: map[uint32]bool{self: c.complete}}
 		if got := search.hasClosed(author.Author{Thread: self}, c.found); got != c.want {
 			t.Errorf("%s: closed is %v", name, got)
+		}
+	}
+}
+
+func TestALockIsPOSIXOnlyIfNoOpenFileCanOwnIt(t *testing.T) {
+	const first, second, owner, otherOwner = 1, 2, 70, 80
+	for name, c := range map[string]struct {
+		locked []uint64
+		probed []identity
+		want   bool
+	}{
+		"its file has another owner": {[]uint64{first}, []identity{{first, otherOwner}}, true},
+		"its file owns it":           {[]uint64{first}, []identity{{first, owner}, {second, otherOwner}}, false},
+		"the probe has failed":       {[]uint64{first}, []identity{{first, 0}}, false},
+		"one file is not found":      {[]uint64{first, second}, []identity{{first, otherOwner}}, false},
+		"its file is not known":      {nil, []identity{{first, otherOwner}}, false},
+	} {
+		found := evidence{mayBePOSIX: true, locked: c.locked}
+		for _, id := range c.probed {
+			found.descriptions = append(found.descriptions, description{identity: id})
+		}
+		if got := found.provesPOSIX(owner); got != c.want {
+			t.Errorf("%s: POSIX is %v", name, got)
 		}
 	}
 }
