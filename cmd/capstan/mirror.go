@@ -142,6 +142,10 @@ func describeLosses(b *strings.Builder, prefix string, s snapsync.Status) {
 	for _, path := range s.DeletedCopies {
 		printable.Writef(b, "%sdeleted %s, because the source no longer has that snapshot\n", prefix, path)
 	}
+	for _, path := range s.KeptSchedules {
+		printable.Writef(b, "%s%s keeps its own snapshot schedule, which differs from the source's: compare them with `capstan snap schedule`\n",
+			prefix, path)
+	}
 	if s.UndoneChanges > 0 {
 		printable.Writef(b, "%sundid %d changes in the target; they are kept in %s\n", prefix, s.UndoneChanges, s.UndoneIn)
 	} else if s.UndoneIn != "" {

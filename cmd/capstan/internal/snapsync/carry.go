@@ -128,6 +128,7 @@ func (r *round) carrySchedules(next Snapshot) {
 		r.status.SettingsHidden = !treecopy.SkipsSettings(r.SkipXattrs)
 		return
 	}
+	r.status.KeptSchedules = nil // a round may come here twice
 	for path, old := range have {
 		if _, stays := want[path]; !stays && old.Paused {
 			want[path] = wire.SnapSchedule{}
@@ -138,6 +139,9 @@ func (r *round) carrySchedules(next Snapshot) {
 		old, exists := have[path]
 		s.Paused = true
 		isOwn := exists && !old.Paused && !(r.switched && sameButForPause(s, old))
+		if isOwn && r.switched {
+			r.status.KeptSchedules = append(r.status.KeptSchedules, filepath.Join(r.target.path, path))
+		}
 		if s == old || isOwn || r.ctx.Err() != nil {
 			continue
 		}

@@ -57,6 +57,8 @@ type Status struct {
 	Deleted []string `json:"deleted_snapshots,omitempty"` // of undone changes, to make room
 	// DeletedCopies are the target's copies of snapshots that the source no longer has.
 	DeletedCopies []string `json:"deleted_copies,omitempty"`
+	// KeptSchedules are the directories of the target whose schedules go on after a switch, and differ from the source's.
+	KeptSchedules []string `json:"kept_schedules,omitempty"`
 }
 
 // Undone is what a command has taken back at the target.

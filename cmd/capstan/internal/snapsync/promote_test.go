@@ -124,7 +124,9 @@ func TestASwitchKeepsTheSchedulesOfBothSites(t *testing.T) {
 		treetest.Must(t, SetSchedule(dir, schedule))
 	}
 	mustPromote(t, m.Target)
-	mustRound(t, reversed(m))
+	if back := mustRound(t, reversed(m)); len(back.KeptSchedules) != 1 {
+		t.Errorf("the round back names the schedules of %q", back.KeptSchedules)
+	}
 	mustPromote(t, m.Source)
 	mustRound(t, m)
 	for dir, want := range own {

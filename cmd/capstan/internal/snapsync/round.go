@@ -95,6 +95,11 @@ func (r *round) copyFirst(sources, targets history) (current bool, _ error) {
 	if err := Xattr(r.target.ProcPath(), "ceph.dir.entries", "%d", &entries); err != nil {
 		return false, err
 	}
+	if entries > 0 && !begun {
+		if err := treecopy.CheckTakeover(r.target.node, r.source.node); err != nil {
+			return false, err
+		}
+	}
 	if entries > 0 && !begun && !r.Overwrite {
 		return false, fmt.Errorf("the target %q is not empty, and is no mirror of %q: %w", r.Target, r.Source, errNoCommon)
 	}

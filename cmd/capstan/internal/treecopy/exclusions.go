@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path"
 	"path/filepath"
@@ -67,10 +68,24 @@ func (r *run) settleDoubts() error {
 
 // doubtBase considers that a pattern of a rule begins with a path of a tree's top, or with its last names, as it would for tar.
 func doubtBase(rule *exclude.Rule, pattern, top, inFileSystem string) {
-	for i := 1; i < len(pattern)-1; i++ {
-		above := pattern[:i]
-		if pattern[i] == '/' && (strings.HasSuffix(top, path.Join("/", above)) || above == inFileSystem || sameDirectory(above, top)) {
-			rule.MayMean(pattern[i:], "a pattern counts from inside "+top+", so write that")
+	for above, rest := range bases(pattern) {
+		if strings.HasSuffix(top, path.Join("/", above)) || above == inFileSystem || sameDirectory(above, top) {
+			rule.MayMean(rest, "a pattern counts from inside "+top+", so write that")
+		}
+	}
+}
+
+// bases splits a pattern before each of its first inner slashes.
+func bases(pattern string) iter.Seq2[string, string] {
+	const maxDepth = 32 // of a tree's top
+	return func(yield func(above, rest string) bool) {
+		for i, depth := 1, 0; i < len(pattern)-1 && depth < maxDepth; i++ {
+			if pattern[i] != '/' {
+				continue
+			}
+			if depth++; !yield(pattern[:i], pattern[i:]) {
+				return
+			}
 		}
 	}
 }
@@ -150,11 +165,9 @@ func (c *Copy) checkBases(rules exclude.List) error {
 	fromRoot := localmount.PathInFileSystem(c.Destination)
 	for _, text := range c.Exclude {
 		pattern := exclude.Bare(text)
-		for i := 1; i < len(pattern)-1; i++ {
-			above, rest := pattern[:i], pattern[i:]
+		for above, rest := range bases(pattern) {
 			side := ""
 			switch {
-			case rest[0] != '/':
 			case above == fromRoot || sameDirectory(above, c.Destination):
 				side = "destination"
 			case c.Delete && sameDirectory(above, c.Source):

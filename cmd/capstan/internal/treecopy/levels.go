@@ -7,9 +7,11 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/treewalk"
 )
 
-// A copy that deletes is most harmful when one of its paths lacks its last name. These checks look for that slip.
+// A copy is most harmful when one of its paths lacks its last names. These checks look for that slip.
 
 // checkLevels refuses to restore a snapshot's directory over its own parent or child.
 func (r *roots) checkLevels(c *Copy) error {
@@ -25,42 +27,83 @@ func (r *roots) checkLevels(c *Copy) error {
 	return nil
 }
 
-// checkLikeness refuses to replace most of a destination that seems to belong above or below the source. A source
-// that ends in "/." is taken as it is.
+// checkLikeness refuses to empty a destination, or to give it to another user, if it seems to be the wrong one. A
+// source that ends in "/." is taken as it is.
 func (r *run) checkLikeness() error {
-	if !r.Delete || r.SourceDir != nil || r.roots.dst == nil || r.roots.copy != "" || strings.HasSuffix(r.Source, "/.") {
+	src, dst := r.roots.src, r.roots.dst
+	if r.SourceDir != nil || dst == nil || r.roots.copy != "" {
 		return nil
 	}
-	srcName, dstName := lastName(r.Source), lastName(r.Destination)
-	if srcName == dstName {
+	givesAway := r.uid == 0 && src.Uid != dst.Uid
+	if givesAway && dst.Uid == 0 && r.keptRecords.volumes == "." {
+		return fmt.Errorf("the destination %s must belong to root, and the source does not: name a volume in it", r.Destination)
+	}
+	if !r.Delete && !givesAway || strings.HasSuffix(r.Source, "/.") {
 		return nil
 	}
-	lost, kept, err := r.sampleDestination()
-	if err != nil || len(lost) <= kept {
+	extra, common, err := r.sampleDestination()
+	if err != nil || len(extra) <= common {
 		return err
 	}
-	src, dst := r.roots.src, r.roots.dst
-	isOthersDirectory := func(name string) bool {
-		st, err := dst.StatEntry(name)
-		return err == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR && st.Uid != src.Uid && st.Uid != dst.Uid
+	harm := fmt.Sprintf("give %s to user %d", r.Destination, src.Uid)
+	if r.Delete {
+		harm = fmt.Sprintf("delete most of %s, such as %q", r.Destination, slices.Min(extra))
 	}
-	var meant string
-	switch {
-	case hasDirectory(src, dstName) && !hasDirectory(dst, dstName):
-		meant = filepath.Join(r.Source, dstName) + " as the source"
-	case hasDirectory(dst, srcName) && r.sourceLacks(srcName),
-		src.Uid != dst.Uid && slices.ContainsFunc(lost, isOthersDirectory): // as when a deleted home replaces all others
-		meant = filepath.Join(r.Destination, srcName) + " as the destination"
-	default:
-		return nil
+	if advice := r.suspectSlip(extra, common); advice != "" {
+		return fmt.Errorf("copying the contents of %s would %s: %s, or write %s/. if you mean that",
+			r.Source, harm, advice, strings.TrimRight(r.Source, "/"))
 	}
-	return fmt.Errorf("the contents of %s would replace most of %s, such as %q: name %s, or write %s/. if you mean that",
-		r.Source, r.Destination, slices.Min(lost), meant, strings.TrimRight(r.Source, "/"))
+	if !r.Delete {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%s belonged to user %d, and now has the owner and mode of the source",
+			r.Destination, dst.Uid))
+	}
+	return nil
 }
 
-// sampleDestination returns the names in the destination's first listing that the copy would delete, and counts
+// suspectSlip returns advice if the names or the owners in a destination suggest that another one was meant.
+func (r *run) suspectSlip(extra []string, common int) string {
+	src, dst := r.roots.src, r.roots.dst
+	srcName, dstName := lastName(r.Source), lastName(r.Destination)
+	isRenamed := srcName != dstName
+	isUnrelated := len(extra) > 10*common // a few names may be the same by chance
+	switch {
+	case strings.Contains(srcName, "empty"), strings.HasPrefix(srcName, "tmp."): // the usual ways to empty a tree, as with rsync
+	case isRenamed && hasDirectory(src, dstName) && !hasDirectory(dst, dstName):
+		return "name " + filepath.Join(r.Source, dstName) + " as the source"
+	case isRenamed && hasDirectory(dst, srcName) && r.sourceLacks(srcName):
+		return "name " + filepath.Join(r.Destination, srcName) + " as the destination"
+	case (isUnrelated || isRenamed && src.Uid != dst.Uid) && r.hasOthersDirectory(extra):
+		return "it holds directories of other owners, so check both paths and that the source is mounted"
+	}
+	return ""
+}
+
+// hasOthersDirectory looks for one whose user or group is that of neither root. It tries some entries of the
+// destination, and what the first few of them hold.
+func (r *run) hasOthersDirectory(names []string) bool {
+	const maxListings = 16
+	src, dst := r.roots.src, r.roots.dst
+	isOthers := func(parent *node, name string) bool {
+		st, err := parent.StatEntry(name) // the copy reports what it cannot reach
+		isOf := func(root *node) bool { return st.Uid == root.Uid && st.Gid == root.Gid }
+		return err == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR && !isOf(src) && !isOf(dst)
+	}
+	holdsOthers := func(name string) bool {
+		dir, err := dst.Open(name, unix.O_PATH|unix.O_DIRECTORY)
+		if err != nil {
+			return false
+		}
+		defer dir.Close()
+		entries, err := dir.List()
+		return err == nil && slices.ContainsFunc(entries, func(e treewalk.Entry) bool { return isOthers(dir, e.Name) })
+	}
+	return slices.ContainsFunc(names, func(name string) bool { return isOthers(dst, name) }) ||
+		slices.ContainsFunc(names[:min(len(names), maxListings)], holdsOthers)
+}
+
+// sampleDestination returns the names in the destination's first listing that --delete would delete, and counts
 // those that the source has too.
-func (r *run) sampleDestination() (lost []string, kept int, _ error) {
+func (r *run) sampleDestination() (extra []string, common int, _ error) {
 	top, err := r.roots.dst.Descend(nil)
 	if err != nil {
 		return nil, 0, inDestination(err)
@@ -69,12 +112,12 @@ func (r *run) sampleDestination() (lost []string, kept int, _ error) {
 	entries, err := top.List()
 	for _, e := range entries {
 		if !r.sourceLacks(e.Name) {
-			kept++
-		} else if !r.exclusions.Covers(e.Name, e.Kind == unix.S_IFDIR) {
-			lost = append(lost, e.Name)
+			common++
+		} else if !r.exclusions.Covers(e.Name, e.Kind == unix.S_IFDIR) && !r.keptRecords.InTree(e.Name) {
+			extra = append(extra, e.Name)
 		}
 	}
-	return lost, kept, inDestination(ignoreUnreachable(err))
+	return extra, common, inDestination(ignoreUnreachable(err))
 }
 
 func hasDirectory(parent *node, name string) bool {

@@ -3,6 +3,7 @@ package treecopy
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -148,7 +149,7 @@ func (r *run) findKeptRecords() (err error) {
 	}
 	if r.roots.file != "" {
 		r.keptRecords.trees = nil // a file cannot replace one
-		return r.checkTreeOfDestination()
+		return checkTree(r.roots.dst, r.roots.src)
 	}
 	if r.keptRecords.adoptions, err = FindAdoptions(r.roots.dst, false); err != nil {
 		return inDestination(err)
@@ -156,7 +157,7 @@ func (r *run) findKeptRecords() (err error) {
 	if r.keptRecords.Volumes, err = FindVolumes(r.roots.dst, r.roots.src, r.Records); err != nil || r.Records == KeepRecords {
 		return inDestination(err)
 	}
-	if err := r.checkTreeOfDestination(); err != nil {
+	if err := checkTree(r.roots.dst, r.roots.src); err != nil {
 		return err
 	}
 	var kept []string
@@ -177,13 +178,31 @@ func (r *run) findKeptRecords() (err error) {
 	return nil
 }
 
-// checkTreeOfDestination refuses a destination among the records, unless the source lies in a tree of that name.
-func (r *run) checkTreeOfDestination() error {
-	name, err := TreeAround(r.roots.dst)
+// CheckTakeover refuses to make a directory the mirror of src if that would remove records or volumes, for which
+// the source has none of its own.
+func CheckTakeover(dst, src *nofollow.Node) error {
+	if err := checkTree(dst, src); err != nil {
+		return err
+	}
+	theirs, err := FindRecords(src)
+	if err != nil || theirs.volumes != "" {
+		return inSource(err)
+	}
+	volumes, err := FindVolumes(dst, src, ReplaceRecords)
+	if err != nil || len(volumes) == 0 {
+		return inDestination(err)
+	}
+	return fmt.Errorf("the mirror would remove the volume %s: choose another target, or run `capstan volume rm` first",
+		slices.Min(slices.Collect(maps.Values(volumes))))
+}
+
+// checkTree refuses a destination among the records, unless the source lies in a tree of that name.
+func checkTree(dst, src *node) error {
+	name, err := TreeAround(dst)
 	if err != nil || name == "" {
 		return inDestination(err)
 	}
-	source, err := os.Readlink(r.roots.src.ProcPath())
+	source, err := os.Readlink(src.ProcPath())
 	if err == nil && !slices.Contains(strings.Split(source, "/"), name) {
 		return inDestination(ownrecords.ErrReserved)
 	}
