@@ -111,11 +111,19 @@ var slips = map[string][]slip{
 		refused("$T/typo . --delete", "no such file"),
 		refused("$T/backup/ann $M/scratch/ --delete", "scratch/ann as the destination"),
 		refused("$T/backup . --delete", "backup/ann as the source"),
-		refused("$T/backup/gone $M/scratch --delete", "scratch/gone as the destination"),
+		refused("$T/backup/gone $M/scratch --delete", "directories of other owners"),
+		refused("$T/backup/gone $M/scratch", "to user 2003"),
+		refused("$T/backup/gone $M/volumes", "must belong to root"),
+		refused("$T/backup/ann $M --delete --exclude /volumes --exclude /bob", "directories of other owners"),
+		refused("$T/old $M/scratch --delete", "that the source is mounted"),
+		warned("$T/backup/ann/. $M/scratch --delete --dry-run", "removed"),
+		warned("$T/empty $M/scratch --delete --dry-run", "removed"),
 		warned("$M/home $M/own --exclude big", "keeps its own limits"),
 	},
 	"mirror": {
 		refused(". $M/home", "--overwrite"),
+		refused(". $M/volumes --overwrite", "would remove the volume"),
+		refused(". $M/.s3 --overwrite", "own records"),
 		refused(". $M/new --keep 30 --keep 2", twice),
 		refused(". $M/home --every 5m --overwrite", "leave out"),
 		refused("--job $T/missing", "there is no"),
@@ -162,7 +170,7 @@ var slips = map[string][]slip{
 		warned("$M/home --user 2001 --soft-bytes 80 && capstan quota set $M/home --user 2001 --soft-bytes 0", "once the grace period has ended"),
 		warned("$M/home --bytes 2MiB && capstan quota rm $M/home", "holds 5 MiB, so nobody can write"),
 		warned("$M/home --user 2001 --bytes 100 && capstan quota set $M/home --user 2001 --bytes 1G", "cannot write there"),
-		warned("$M/home --user 2001 --soft-bytes 99M && capstan quota set $M/home --user 2001 --soft-bytes 0", "had the limits"),
+		warned("$M/home --user 2001 --soft-bytes 99M && capstan quota set $M/home --user 2001 --soft-bytes 0", "had these limits"),
 		refused(". --user 2001", "no limit is given"),
 		refused(". --user 1 --user 2 --bytes 1G", twice),
 		refused(". --user 1 --group 2 --bytes 1G", "one owner"),
@@ -170,7 +178,7 @@ var slips = map[string][]slip{
 		refused("--direct . --bytes 1G", fromTheRoot),
 	},
 	"quota rm": {
-		warned("$M/new", "had the limits 1 GiB"),
+		warned("$M/new", "had these limits: 1 GiB"),
 		warned("$M/home --user 2002", "had no limits"),
 		refused("--direct .", fromTheRoot),
 	},
@@ -294,7 +302,7 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 		mkdir home/.snap/s; capstan quota set home --user 2001 --bytes 1G; capstan quota set new --bytes 1G
 		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other
 		capstan s3 bucket add shown /new; capstan volume adopt adopted /bob; mkdir -p $T/tree/volumes/adopted
-		mkdir -p $T/backup/{ann,gone} own; chown 2002 scratch/bob; chown 2003 $T/backup/gone; capstan quota set own --default-user --bytes 1G
+		mkdir -p $T/old $T/backup/{ann,gone} own; chown 2002 scratch/bob; chown 2003 $T/backup/gone; capstan quota set own --default-user --bytes 1G
 		mkdir -m 700 new/.s3 new/.s3/keys; touch new/.s3/keys/k; capstan sync .`)
 	s.await(`capstan quota report $M/home --all | grep '^2001 .* 5 MiB' && capstan volume info vol | grep '100 B'`)
 	const state = `cd $M; find . -type f ! -name '*.mirror-lock' -printf '%p %s\n' | sort; ls home/.snap; capstan quota export home; capstan pool ls

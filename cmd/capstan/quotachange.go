@@ -70,7 +70,7 @@ func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
 	for i, row := range rows {
 		next := c.tree.Present.Applying(row.Owner)
 		if c.removes && old[i].Own || lifts(old[i].Hard, next.Hard) || lifts(old[i].Soft, next.Soft) {
-			warnf(c.cmd, "%s had the limits %s", owners.Describe(row.Owner), limitsText(old[i].Hard, old[i].Soft))
+			warnf(c.cmd, "%s had these limits: %s", owners.Describe(row.Owner), limitsText(old[i].Hard, old[i].Soft))
 		}
 	}
 	return c.warnOfStopped(rows)
@@ -134,7 +134,7 @@ func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) err
 		return err
 	}
 	if lifts(old.Hard, q.Hard) || lifts(old.Soft, q.Soft) {
-		warnf(cmd, "the directory itself had the limits %s", limitsText(old.Hard, old.Soft))
+		warnf(cmd, "the directory itself had these limits: %s", limitsText(old.Hard, old.Soft))
 	}
 	if name := volumeAt(dir); name != "" && old.Hard.Bytes != 0 && q.Hard.Bytes == 0 {
 		warnf(cmd, "without a limit on bytes this is no longer the volume %s: set one with `capstan quota set --bytes`", name)

@@ -39,7 +39,14 @@ func (s *Sink) desc(name string, labels []string) (*Def, *prometheus.Desc) {
 	if s.Seen != nil {
 		s.Seen[x.Name] = true
 	}
-	return x, prometheus.NewDesc(x.Name, x.Help, x.Labels, prometheus.Labels{"daemon": s.daemon})
+	return x, prometheus.NewDesc(x.Name, x.Help, x.Labels, prometheus.Labels{"daemon": labelText(s.daemon)})
+}
+
+func labelText(value string) string {
+	if utf8.ValidString(value) {
+		return value
+	}
+	return printable.Escape(value)
 }
 
 // admit makes the values of labels text. Users choose some of them, and Prometheus's library drops a whole
@@ -47,9 +54,7 @@ func (s *Sink) desc(name string, labels []string) (*Def, *prometheus.Desc) {
 func (s *Sink) admit(name string, labels []string) (text []string, isNew bool) {
 	text = slices.Clone(labels)
 	for i, value := range text {
-		if !utf8.ValidString(value) {
-			text[i] = printable.Escape(value)
-		}
+		text[i] = labelText(value)
 	}
 	series := name + "\xff" + strings.Join(text, "\xff")
 	if s.series[series] {

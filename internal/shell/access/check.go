@@ -72,6 +72,7 @@ func (p *peer) check(m wire.Message) *denial {
 
 func (p *peer) needs(role wire.Role, m wire.Message) *denial {
 	what, _, _ := strings.Cut(describe(m), " {") // the JSON of its arguments would only confuse
+	what, _, _ = strings.Cut(what, " [")
 	return p.deny(syscall.EACCES, "may not send %q: that takes a key with the role %v", what, role)
 }
 

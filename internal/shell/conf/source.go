@@ -65,7 +65,7 @@ func (k *Knob) Variable() string { return "CAPSTAN_" + strings.ToUpper(k.Name) }
 
 // IsVariable reports whether every command reads a variable of the environment.
 func IsVariable(name string) bool {
-	return name == "CAPSTAN_CONF" || slices.ContainsFunc(Knobs, func(k Knob) bool { return k.Shared() && k.Variable() == name })
+	return name == "CAPSTAN_CONF" || variables()[name]
 }
 
 // MisspeltVariables describes the entries of an environment that have no effect, but nearly the name of a variable.
@@ -92,9 +92,21 @@ func MisspeltVariables(environment []string) (problems []string) {
 
 // CheckVariable returns the error that ApplyEnvironment would have for one variable.
 func CheckVariable(name, value string) error {
+	if !variables()[name] {
+		return nil
+	}
 	values := map[string]string{name: value}
 	return Default().ApplyEnvironment(func(name string) string { return values[name] })
 }
+
+// variables tells for each name whether it sets a shared setting.
+var variables = sync.OnceValue(func() map[string]bool {
+	names := map[string]bool{}
+	for i := range Knobs {
+		names[Knobs[i].Variable()] = Knobs[i].Shared()
+	}
+	return names
+})
 
 // ApplyEnvironment sets the shared settings that have a variable, such as CAPSTAN_LOG_LEVEL.
 func (c *Config) ApplyEnvironment(getenv func(string) string) error {
