@@ -26,6 +26,11 @@ type slip struct {
 func refused(line, says string) slip { return slip{line: line, says: says} }
 func warned(line, says string) slip  { return slip{line: line, says: says, goesOn: true} }
 
+// typed runs a command at a terminal, in place of the row's own.
+func typed(command string) string {
+	return `--help >/dev/null; script -qec "capstan ` + command + `" /dev/null`
+}
+
 const (
 	fromTheRoot = "count from the root of the file system"
 	twice       = "it takes one value"
@@ -112,7 +117,10 @@ var slips = map[string][]slip{
 		refused("$T/backup/ann $M/scratch/ --delete", "scratch/ann as the destination"),
 		refused("$T/backup . --delete", "backup/ann as the source"),
 		refused("$T/backup/gone $M/scratch --delete", "directories of other owners"),
-		refused("$T/backup/gone $M/scratch", "to user 2003"),
+		refused("$T/backup/gone $M/scratch", "to 2003:0 755"),
+		refused("$(mktemp -dp $T) $M/scratch", "to 0:0 700"),
+		refused(typed("copy $T/old job --delete"), "check both paths"),
+		warned("$T/old $(mkdir -p $T/reused/a; echo $T/reused) --delete", "deletes most of"),
 		refused("$T/backup/gone $M/volumes", "must belong to root"),
 		refused("$T/backup/ann $M --delete --exclude /volumes --exclude /bob", "directories of other owners"),
 		refused("$T/old $M/scratch --delete", "that the source is mounted"),
@@ -123,6 +131,7 @@ var slips = map[string][]slip{
 	"mirror": {
 		refused(". $M/home", "--overwrite"),
 		refused(". $M/volumes --overwrite", "would remove the volume"),
+		refused(". $M/new --overwrite", `would remove ".s3"`),
 		refused(". $M/.s3 --overwrite", "own records"),
 		refused(". $M/new --keep 30 --keep 2", twice),
 		refused(". $M/home --every 5m --overwrite", "leave out"),
@@ -233,24 +242,27 @@ var slips = map[string][]slip{
 	"mon backup":         {refused("$CAPSTAN_CONF", "choose another file name")},
 	"mon restore":        {refused("$T/typo --data $C/mon.a", "capstan: ")},
 	"mon rm":             {refused("a", "the last monitor"), refused("typo", "typo")},
-	"osd crush class":    {refused("9 ssd", "no OSD")},
-	"osd crush move":     {refused("0 rak=a", "says no place"), refused("0 host=a host=b", "contradict each other")},
+	"osd crush class":    {refused("9 ssd", "no OSD"), warned("0 sdd && capstan osd crush class 0 none", "no OSD had the class")},
+	"osd crush move": {refused("0 rak=a", "says no place"), refused("0 host=a host=b", "contradict each other"),
+		warned("0 rack=a && capstan osd crush move 0 rack=b", `there was no rack "b"`)},
 	"osd crush weight": {
+		refused("0 NaN", "a weight is a number"),
 		refused("0 4T", "a weight is a number"),
 		warned("0 0 && capstan osd crush weight 0 0.02", "too few OSDs for their replicas"),
 		warned("0 4000 && capstan osd crush weight 0 0.02", "a weight counts TiB"),
 	},
-	"osd down":     {refused("9", "no OSD")},
-	"osd drain":    {refused("9", "9")},
-	"osd out":      {refused("9", "no OSD"), refused("0 1", `"1" is unexpected`)},
-	"osd readmit":  {refused("0", "add --yes"), refused("0 --yes", "has not refused the map")},
-	"osd reweight": {refused("0 50", "from 0 to 1"), warned("1 0 && capstan osd reweight 1 1", "too few OSDs")},
-	"osd rm":       {refused("0", "osd drain 0")},
-	"osd wipe":     {refused("f --yes", "not a block device")},
-	"pg give-up":   {refused("all --yes", "no PG is lost")},
-	"pg repair":    {refused("9.9", "no PG")},
-	"pg revive":    {refused("all osd.0 --yes", "no PG is lost")},
-	"pool rm":      {refused("other", "--yes"), refused("data --yes", "cannot be removed"), refused("typo --yes", "no pool")},
+	"osd down":    {refused("9", "no OSD")},
+	"osd drain":   {refused("9", "9")},
+	"osd out":     {refused("9", "no OSD"), refused("0 1", `"1" is unexpected`)},
+	"osd readmit": {refused("0", "add --yes"), refused("0 --yes", "has not refused the map")},
+	"osd reweight": {refused("0 50", "from 0 to 1"), warned("1 0.5 && capstan osd in 1", "had the share 0.5"),
+		warned("1 0 && capstan osd reweight 1 1", "too few OSDs")},
+	"osd rm":     {refused("0", "osd drain 0")},
+	"osd wipe":   {refused("f --yes", "not a block device")},
+	"pg give-up": {refused("all --yes", "no PG is lost"), refused(typed("pg give-up 1.0 0 uuid"), "nothing was done")},
+	"pg repair":  {refused("9.9", "no PG")},
+	"pg revive":  {refused("all osd.0 --yes", "no PG is lost")},
+	"pool rm":    {refused("other", "--yes"), refused("data --yes", "cannot be removed"), refused("typo --yes", "no pool")},
 	"pool set": {
 		warned("other size 2 && capstan pool set other size 3", "delete all but 2"),
 		warned("other min_size 1 && capstan pool set other min_size 2", "where it needed 2"),

@@ -113,7 +113,7 @@ var verbs = []verb{
 	{"osd crush weight", "ID WEIGHT", 2, 2, func(l *Leader, a []string) (Change, error) {
 		o, err := l.osd(a[0])
 		f, ferr := strconv.ParseFloat(a[1], 64)
-		if err == nil && (ferr != nil || f < 0 || f > crush.MaxWeight/crush.One) {
+		if err == nil && (ferr != nil || math.IsNaN(f) || f < 0 || f > crush.MaxWeight/crush.One) {
 			err = fmt.Errorf("a weight is a number from 0 to %d (1 is a TiB by custom), not %q", crush.MaxWeight/crush.One, a[1])
 		}
 		return &OSDCrush{ID: o.ID, Weight: int64(f * crush.One)}, err

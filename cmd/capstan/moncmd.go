@@ -90,14 +90,14 @@ var osdWords = []word{
 	{use: "dump", short: "Print the OSD map", ask: []string{"osd", "dump"}},
 	{use: "down ID", short: "Mark an OSD down; a live one rejoins", ask: []string{"osd", "down"}, args: 1, done: "osd.%s is marked down; if it lives it comes back by itself"},
 	{use: "out ID", short: "Move an OSD's data elsewhere until it restarts", ask: []string{"osd", "out"}, args: 1, places: true, done: "osd.%s is out: its data moves to the others, `capstan status` shows how far"},
-	{use: "in ID", short: "Undo out or drain", ask: []string{"osd", "in"}, args: 1, done: "osd.%s is in: its share of the data moves there, `capstan status` shows how far"},
+	{use: "in ID", short: "Undo out or drain", ask: []string{"osd", "in"}, args: 1, caution: lostShare, done: "osd.%s is in: its share of the data moves there, `capstan status` shows how far"},
 	{use: "reweight ID SHARE", short: "Scale an OSD's share of data (0 to 1)", ask: []string{"osd", "reweight"}, args: 2, places: true, done: "osd.%s has its new share: data moves accordingly, `capstan status` shows how far"},
 }
 
 var crushWords = []word{
-	{use: "move ID zone=Z|rack=R|host=H …", short: "Change an OSD's CRUSH location", ask: []string{"osd", "crush", "move"}, args: 2, more: 2, places: true},
+	{use: "move ID zone=Z|rack=R|host=H …", short: "Change an OSD's CRUSH location", ask: []string{"osd", "crush", "move"}, args: 2, more: 2, caution: newPlace, places: true},
 	{use: "weight ID WEIGHT", short: "Set an OSD's CRUSH weight (1 per TiB)", ask: []string{"osd", "crush", "weight"}, args: 2, caution: oddWeight, places: true},
-	{use: "class ID CLASS|none", short: "Set an OSD's device class", ask: []string{"osd", "crush", "class"}, args: 2, places: true},
+	{use: "class ID CLASS|none", short: "Set an OSD's device class", ask: []string{"osd", "crush", "class"}, args: 2, caution: newClass, places: true},
 }
 
 var poolWords = []word{

@@ -82,6 +82,51 @@ func isNarrower(domain, than string) bool {
 	return false
 }
 
+// treeNode is a bucket or an OSD in the answer to `osd tree`.
+type treeNode struct {
+	Name     string  `json:"name"`
+	Type     string  `json:"type"`
+	Weight   float64 `json:"weight"`
+	Class    string  `json:"class"`
+	Reweight float64 `json:"reweight"`
+}
+
+// newPlace takes the arguments of `osd crush move`, in which a misspelt name makes a new place.
+func newPlace(ctx context.Context, env *connect.Env, args []string) (string, error) {
+	nodes, err := askMonitors[[]treeNode](ctx, env, "osd", "tree")
+	for _, place := range args[1:] {
+		kind, name, _ := strings.Cut(place, "=")
+		isKind := func(n treeNode) bool { return n.Type == kind }
+		isPlace := func(n treeNode) bool { return isKind(n) && n.Name == name }
+		if slices.ContainsFunc(nodes, isKind) && !slices.ContainsFunc(nodes, isPlace) {
+			return fmt.Sprintf("there was no %s %q so far; if that is misspelt, replicas may now share a %[1]s: see `capstan osd tree`",
+				kind, name), nil
+		}
+	}
+	return "", err
+}
+
+// newClass takes the arguments of `osd crush class`.
+func newClass(ctx context.Context, env *connect.Env, args []string) (string, error) {
+	nodes, err := askMonitors[[]treeNode](ctx, env, "osd", "tree")
+	class := args[1]
+	if err != nil || class == "none" || slices.ContainsFunc(nodes, func(n treeNode) bool { return n.Class == class }) {
+		return "", err
+	}
+	return fmt.Sprintf("no OSD had the class %q so far; the pools of other classes do not use this disk", class), nil
+}
+
+// lostShare takes the argument of `osd in`.
+func lostShare(ctx context.Context, env *connect.Env, args []string) (string, error) {
+	nodes, err := askMonitors[[]treeNode](ctx, env, "osd", "tree")
+	for _, n := range nodes {
+		if n.Name == "osd."+strings.TrimPrefix(args[0], "osd.") && n.Reweight > 0 && n.Reweight < 1 {
+			return fmt.Sprintf("%s had the share %.3g, and now has a full one: `capstan osd reweight` sets it again", n.Name, n.Reweight), nil
+		}
+	}
+	return "", err
+}
+
 // oddWeight takes the arguments of `osd crush weight`, whose unit is easily taken for GiB.
 func oddWeight(ctx context.Context, env *connect.Env, args []string) (string, error) {
 	const suspectFactor = 10
@@ -89,11 +134,7 @@ func oddWeight(ctx context.Context, env *connect.Env, args []string) (string, er
 	if notNumber != nil {
 		return "", nil
 	}
-	nodes, err := askMonitors[[]struct {
-		Name   string  `json:"name"`
-		Type   string  `json:"type"`
-		Weight float64 `json:"weight"`
-	}](ctx, env, "osd", "tree")
+	nodes, err := askMonitors[[]treeNode](ctx, env, "osd", "tree")
 	name := "osd." + strings.TrimPrefix(args[0], "osd.")
 	var largest, former float64
 	for _, n := range nodes {

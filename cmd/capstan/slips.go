@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
@@ -124,3 +126,7 @@ func warnOfBareSize(cmd *cobra.Command, name, text string) {
 		warnf(cmd, "%s %d means bytes; give a unit, as in %[2]dM", name, n)
 	}
 }
+
+// isAttended reports whether a person has probably typed the command. A doubt may then stop it, whereas a script
+// must keep working.
+func isAttended() bool { return top.IsTerminal(os.Stdin) }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -17,13 +18,11 @@ import (
 const damageRounds = 6
 
 // hasLeft reports whether an OSD is stopped and in no PG. The monitors refuse to remove any other.
-func hasLeft(m *clustermap.OSDMap, id string) bool {
-	n, err := strconv.ParseInt(id, 10, 32)
-	o, known := m.OSDs[wire.OSDID(n)]
-	if err != nil || !known || o.Up {
+func hasLeft(m *clustermap.OSDMap, id wire.OSDID) bool {
+	if o, known := m.OSDs[id]; !known || o.Up {
 		return false
 	}
-	is := func(mb clustermap.Member) bool { return mb.ID == wire.OSDID(n) }
+	is := func(mb clustermap.Member) bool { return mb.ID == id }
 	for _, cfg := range m.PGs {
 		if slices.ContainsFunc(cfg.InSync, is) || slices.ContainsFunc(cfg.Learners, is) {
 			return false
@@ -33,20 +32,16 @@ func hasLeft(m *clustermap.OSDMap, id string) bool {
 }
 
 // checkNotAwaited fails if a stopped OSD may have writes that the running ones have forgotten.
-func checkNotAwaited(m *clustermap.OSDMap, id string) error {
-	awaiting := m.AwaitingPGs()
-	for _, o := range m.OSDs {
-		switch {
-		case strconv.Itoa(int(o.ID)) != id:
-		case o.RefusesMap:
-			return fmt.Errorf("osd.%s has seen changes that the monitors lack: "+
-				"see `capstan health`, or add --force to give up what only it has", id)
-		case awaiting[o.ID] > 0:
-			return fmt.Errorf("osd.%s may have the newest copy of %d PGs: start it, or add --force if its disk is dead", id, awaiting[o.ID])
-		}
+func checkNotAwaited(m *clustermap.OSDMap, id wire.OSDID) error {
+	if m.OSDs[id].RefusesMap {
+		return fmt.Errorf("osd.%d has seen changes that the monitors lack: "+
+			"see `capstan health`, or add --force to give up what only it has", id)
+	}
+	if awaiting := m.AwaitingPGs()[id]; awaiting > 0 {
+		return fmt.Errorf("osd.%d may have the newest copy of %d PGs: start it, or add --force if its disk is dead", id, awaiting)
 	}
 	if why := health.WhyShardsAreAwaited(m); why != "" {
-		return fmt.Errorf("%s: start that OSD first, or add --force if the disk of osd.%s is dead", why, id)
+		return fmt.Errorf("%s: start that OSD first, or add --force if the disk of osd.%d is dead", why, id)
 	}
 	return nil
 }
@@ -54,16 +49,20 @@ func checkNotAwaited(m *clustermap.OSDMap, id string) error {
 // WaitRemovable waits until the disk of a stopped OSD is of no more use. No record says which PGs it has
 // had, so all new copies must have been read. It calls progress when the reason for waiting changes.
 func WaitRemovable(ctx context.Context, e *connect.Env, id string, progress func(waitsFor string)) error {
+	n, err := strconv.ParseInt(strings.TrimPrefix(id, "osd."), 10, 32) // as the monitors read it
+	if err != nil {
+		return fmt.Errorf("no OSD %q: `capstan osd tree` shows which there are", id)
+	}
 	for said, damagedRounds := "", 0; ; {
 		admin := e.Admin(ctx, "")
 		maps := admin.Maps()
 		if maps.OSD == nil {
 			return fmt.Errorf("read the OSD map: %w", maps.Err)
 		}
-		if !hasLeft(maps.OSD, id) {
+		if !hasLeft(maps.OSD, wire.OSDID(n)) {
 			return nil
 		}
-		if err := checkNotAwaited(maps.OSD, id); err != nil {
+		if err := checkNotAwaited(maps.OSD, wire.OSDID(n)); err != nil {
 			return err
 		}
 		var waitsFor string

@@ -2,6 +2,7 @@ package treecopy
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,55 +28,74 @@ func (r *roots) checkLevels(c *Copy) error {
 	return nil
 }
 
-// checkLikeness refuses to empty a destination, or to give it to another user, if it seems to be the wrong one. A
-// source that ends in "/." is taken as it is.
+// checkLikeness refuses to empty a destination, or to take it from its users, if it has little in common with the
+// source. A source that ends in "/." is taken as it is.
 func (r *run) checkLikeness() error {
 	src, dst := r.roots.src, r.roots.dst
 	if r.SourceDir != nil || dst == nil || r.roots.copy != "" {
 		return nil
 	}
-	givesAway := r.uid == 0 && src.Uid != dst.Uid
-	if givesAway && dst.Uid == 0 && r.keptRecords.volumes == "." {
+	if r.uid == 0 && src.Uid != 0 && dst.Uid == 0 && r.keptRecords.volumes == "." {
 		return fmt.Errorf("the destination %s must belong to root, and the source does not: name a volume in it", r.Destination)
 	}
-	if !r.Delete && !givesAway || strings.HasSuffix(r.Source, "/.") {
+	if !r.Delete && !r.locksOut() || strings.HasSuffix(r.Source, "/.") {
 		return nil
 	}
 	extra, common, err := r.sampleDestination()
 	if err != nil || len(extra) <= common {
 		return err
 	}
-	harm := fmt.Sprintf("give %s to user %d", r.Destination, src.Uid)
+	harm := fmt.Sprintf("changes the owner and mode of %s from %d:%d %o to %d:%d %o",
+		r.Destination, dst.Uid, dst.Gid, dst.Perm(), src.Uid, src.Gid, src.Perm())
 	if r.Delete {
-		harm = fmt.Sprintf("delete most of %s, such as %q", r.Destination, slices.Min(extra))
+		harm = fmt.Sprintf("deletes most of %s, such as %q", r.Destination, slices.Min(extra))
 	}
 	if advice := r.suspectSlip(extra, common); advice != "" {
-		return fmt.Errorf("copying the contents of %s would %s: %s, or write %s/. if you mean that",
-			r.Source, harm, advice, strings.TrimRight(r.Source, "/"))
+		return fmt.Errorf("nothing was done, because this copy %s: %s, or write %s/. if you mean that",
+			harm, advice, strings.TrimRight(r.Source, "/"))
 	}
-	if !r.Delete {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("%s belonged to user %d, and now has the owner and mode of the source",
-			r.Destination, dst.Uid))
-	}
+	r.Warnings = append(r.Warnings, "this copy "+harm)
 	return nil
 }
 
-// suspectSlip returns advice if the names or the owners in a destination suggest that another one was meant.
+// locksOut reports whether users may lose the destination when it gets the owner and mode of the source.
+func (r *run) locksOut() bool {
+	const searchByGroupAndOthers = 0o011
+	src, dst := r.roots.src, r.roots.dst
+	return r.uid == 0 && !sameOwner(&src.Stat_t, &dst.Stat_t) || dst.Perm()&^src.Perm()&searchByGroupAndOthers != 0
+}
+
+func sameOwner(a, b *unix.Stat_t) bool { return a.Uid == b.Uid && a.Gid == b.Gid }
+
+// suspectSlip returns advice if the copy should not go on. A script may reuse a directory for other contents, so it is
+// stopped only if the names or the owners there suggest that another one was meant.
 func (r *run) suspectSlip(extra []string, common int) string {
 	src, dst := r.roots.src, r.roots.dst
 	srcName, dstName := lastName(r.Source), lastName(r.Destination)
 	isRenamed := srcName != dstName
-	isUnrelated := len(extra) > 10*common // a few names may be the same by chance
+	isUnrelated := len(extra) > 10*common || // a few names may be the same by chance
+		isRenamed && (len(extra) > 3*common || !sameOwner(&src.Stat_t, &dst.Stat_t))
 	switch {
-	case strings.Contains(srcName, "empty"), strings.HasPrefix(srcName, "tmp."): // the usual ways to empty a tree, as with rsync
+	case r.Delete && isMadeForEmptying(r.Source):
 	case isRenamed && hasDirectory(src, dstName) && !hasDirectory(dst, dstName):
 		return "name " + filepath.Join(r.Source, dstName) + " as the source"
 	case isRenamed && hasDirectory(dst, srcName) && r.sourceLacks(srcName):
 		return "name " + filepath.Join(r.Destination, srcName) + " as the destination"
-	case (isUnrelated || isRenamed && src.Uid != dst.Uid) && r.hasOthersDirectory(extra):
+	case isUnrelated && r.hasOthersDirectory(extra):
 		return "it holds directories of other owners, so check both paths and that the source is mounted"
+	case r.Attended && r.DryRun == nil:
+		return "check both paths"
 	}
 	return ""
+}
+
+// isMadeForEmptying knows the sources with which people empty a tree by rsync. A bare mountpoint has another name.
+func isMadeForEmptying(source string) bool {
+	if name := lastName(source); !strings.Contains(name, "empty") && !strings.HasPrefix(name, "tmp.") {
+		return false
+	}
+	entries, err := os.ReadDir(source)
+	return err == nil && len(entries) == 0
 }
 
 // hasOthersDirectory looks for one whose user or group is that of neither root. It tries some entries of the
@@ -85,8 +105,7 @@ func (r *run) hasOthersDirectory(names []string) bool {
 	src, dst := r.roots.src, r.roots.dst
 	isOthers := func(parent *node, name string) bool {
 		st, err := parent.StatEntry(name) // the copy reports what it cannot reach
-		isOf := func(root *node) bool { return st.Uid == root.Uid && st.Gid == root.Gid }
-		return err == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR && !isOf(src) && !isOf(dst)
+		return err == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR && !sameOwner(&st, &src.Stat_t) && !sameOwner(&st, &dst.Stat_t)
 	}
 	holdsOthers := func(name string) bool {
 		dir, err := dst.Open(name, unix.O_PATH|unix.O_DIRECTORY)
@@ -111,9 +130,11 @@ func (r *run) sampleDestination() (extra []string, common int, _ error) {
 	defer top.Close()
 	entries, err := top.List()
 	for _, e := range entries {
-		if !r.sourceLacks(e.Name) {
+		switch {
+		case e.Name == "lost+found", r.keptRecords.InTree(e.Name):
+		case !r.sourceLacks(e.Name):
 			common++
-		} else if !r.exclusions.Covers(e.Name, e.Kind == unix.S_IFDIR) && !r.keptRecords.InTree(e.Name) {
+		case !r.exclusions.Covers(e.Name, e.Kind == unix.S_IFDIR):
 			extra = append(extra, e.Name)
 		}
 	}

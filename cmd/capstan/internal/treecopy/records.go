@@ -184,9 +184,16 @@ func CheckTakeover(dst, src *nofollow.Node) error {
 	if err := checkTree(dst, src); err != nil {
 		return err
 	}
-	theirs, err := FindRecords(src)
-	if err != nil || theirs.volumes != "" {
-		return inSource(err)
+	ours, dstErr := FindRecords(dst)
+	theirs, srcErr := FindRecords(src)
+	isAlike := ours.volumes == theirs.volumes
+	if err := errors.Join(inDestination(dstErr), inSource(srcErr)); err != nil || isAlike && ours.volumes != "" {
+		return err
+	}
+	for _, name := range ours.trees {
+		if !theirs.InTree(name) {
+			return fmt.Errorf("the mirror would remove %q, and %w: choose another target", name, ownrecords.ErrReserved)
+		}
 	}
 	volumes, err := FindVolumes(dst, src, ReplaceRecords)
 	if err != nil || len(volumes) == 0 {
