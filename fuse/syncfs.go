@@ -97,7 +97,7 @@ func (fs *fileSystem) beforeStatfs(h *fuse.InHeader) {
 // look into /proc.
 func (fs *fileSystem) beforeOpen(in *fuse.OpenIn) fuse.Status {
 	const telling = unix.O_NONBLOCK | unix.O_DIRECTORY | unix.O_NOFOLLOW
-	if in.Flags&telling != unix.O_NONBLOCK || !thread.Runs(in.Pid, "sync") {
+	if in.Flags&telling != unix.O_NONBLOCK || !thread.Runs(in.Pid, "sync", "busybox") {
 		return fuse.OK
 	}
 	if !thread.MayHaveArgument(in.Pid, isFileSystemFlag) {

@@ -54,6 +54,17 @@ func (in *Inode) LoseWrites(x loss.Entry) loss.Number {
 // Unreported returns the cause if the inode has suffered a loss that no fsync has reported.
 func (in *Inode) Unreported() error { return in.table.Env.Losses.Unreported(in.Ino, in.Attr.Btime) }
 
+// displaced returns the loss of a change that was to give the inode's name to another file. A program that uses the
+// library syncs the handle of its own file.
+func (in *Inode) displaced(o *op.Op) error {
+	losses := &in.table.Env.Losses
+	if !losses.AnyUnreported() || !o.Thread || in.Parent() == nil {
+		return nil
+	}
+	f := loss.Namesake{Ino: in.Ino, Dir: in.Parent().Ino, Name: in.Location().Name, Born: in.Attr.Btime}
+	return losses.Displaced(f, o.Intent().By)
+}
+
 // Guarded reports whether the file lacks buffered writes of which no fsync has told. The kernel then gets no timeout
 // for its size, and new handles bypass its pages. A program that uses the library sees the errors of all its calls,
 // and needs no such guard.

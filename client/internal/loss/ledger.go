@@ -46,6 +46,7 @@ type record struct {
 
 	// A successor tells these users again.
 	toldUsers, acceptingUsers []uint32
+	toldNamesakes             []wire.Ino // see Ledger.Displaced
 
 	sessionsAtEnd sessions // that were running when the author's session had ended
 	toldSessions  map[uint32]bool

@@ -86,6 +86,39 @@ func TestAnFsyncOfAnotherSessionDoesNotReplaceTheErrorOfASync(t *testing.T) {
 	expectSync(t, "the user's first sync", l.Vouch(user(1), true), true)
 }
 
+func TestTheLossOfAnEndedSessionFailsOneSyncOfAnotherUser(t *testing.T) {
+	loser, end := startSession(t)
+	script, endScript := startSession(t)
+	defer endScript()
+	script.UID = 2
+	l := newLedger()
+	loseData(l, 7, loser)
+	end()
+	expectSync(t, "the script that has run sudo", l.Vouch(Asker{Author: script}, true), true)
+	expectSync(t, "that script again", l.Vouch(Asker{Author: script}, true), false)
+}
+
+func TestAnFsyncFailsOnceForTheOlderFileUnderALostName(t *testing.T) {
+	const dir, otherDir = 2, 3
+	l, me := newLedger(), author.Author{UID: 1}
+	l.Add(Entry{What: wire.OpCreate.String(), Path: "/d/f", Cause: ErrLost, By: []author.Author{me}, FailsFsync: [3]wire.Ino{dir, 0, 9}})
+	l.Add(Entry{What: wire.OpRename.String(), Path: "/d/g", Cause: ErrLost, By: []author.Author{me}, FailsFsync: [3]wire.Ino{dir, otherDir}})
+	for i, c := range []struct {
+		file  Namesake
+		fails bool
+	}{
+		{Namesake{Ino: 7, Dir: dir, Name: "neighbour"}, false},
+		{Namesake{Ino: 10, Dir: dir, Name: "f", Born: wire.Time{Sec: 1 << 33}}, false},
+		{Namesake{Ino: 8, Dir: dir, Name: "f"}, true},
+		{Namesake{Ino: 8, Dir: dir, Name: "f"}, false},
+		{Namesake{Ino: 11, Dir: otherDir, Name: "any"}, true},
+	} {
+		if err := l.Displaced(c.file, me); (err != nil) != c.fails {
+			t.Errorf("fsync %d, of %+v: %v", i, c.file, err)
+		}
+	}
+}
+
 func TestAcceptanceEndsEveryEffectButTheListing(t *testing.T) {
 	loser, end := startSession(t)
 	defer end()

@@ -37,9 +37,9 @@ func (r *record) isOwn(caller author.Author) bool { return r.author().SharesUser
 
 func (r *record) concerns(a Asker) bool { return a.Admin || r.isOwn(a.Author) }
 
-// mayServe reports whether root may have made the change for the caller, who has not been told yet. sudo and
-// containers run a command in a session of its own.
-func (r *record) mayServe(a Asker) bool { return r.By.UID == 0 && r.hasYetToTell(a.Session) }
+// mayServe reports whether the change may have been made for the caller, who has not been told yet. sudo and
+// containers run a command as any user, and in a session of its own.
+func (r *record) mayServe(a Asker) bool { return r.hasYetToTell(a.Session) }
 
 // authorIsGone is also true where the session cannot be followed, so that no error lasts for ever.
 func (r *record) authorIsGone() bool { return r.SessionEnded || !r.OfHost || r.By.Session == 0 }
