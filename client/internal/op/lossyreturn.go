@@ -10,7 +10,8 @@ import (
 
 // A deletion reaches the mount as a lookup and then an unlink, and `rm a b` as several. If the first request
 // waits through an outage, the others look like new calls. So a thread that has waited for at least
-// heldUpAfter counts as waiting for heldUpFor after the return.
+// heldUpAfter counts as waiting for heldUpFor after the return. So do its descendants, such as the rm of a shell
+// that has waited in a glob.
 const (
 	heldUpAfter = 2 * time.Second
 	heldUpFor   = int64(3 * time.Second)
@@ -54,5 +55,13 @@ func (e *Env) heldUp(call Intent) bool {
 	if e.lossy.at == (wire.Time{}) {
 		return false
 	}
-	return call.reclaims < e.lossy.reclaims || e.lossy.threads[call.By.Thread] && e.Now() < e.lossy.until
+	if call.reclaims < e.lossy.reclaims {
+		return true
+	}
+	if len(e.lossy.threads) == 0 || call.By.Thread == 0 || e.Now() >= e.lossy.until {
+		return false
+	}
+	var processes author.Processes
+	hasWaited := func(thread uint32) bool { return e.lossy.threads[thread] }
+	return hasWaited(call.By.Thread) || slices.ContainsFunc(processes.Ancestry(call.By.Thread), hasWaited)
 }
