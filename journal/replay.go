@@ -55,6 +55,9 @@ type Replayer struct {
 	lim  Limits
 	end  End
 	over bool // at end no frame follows
+	// Forks says that frames of a discarded history may lie behind the end, because the store has taken back only
+	// some of the log's objects. Its writers must have stored no header.
+	Forks bool
 }
 
 // NewReplayer begins at h.Expire.
@@ -103,7 +106,7 @@ func (p *Replayer) Finish(fn func(Record) error) (End, error) {
 	if p.h.Durable > end.Pos {
 		return end, &HoleError{At: end.Pos, Durable: p.h.Durable, Witness: "the header"}
 	}
-	w, err := beyond(p.r.read, end.Pos, p.lim)
+	w, err := beyond(p.r.read, end.Pos, p.lim, p.mayWitness)
 	if err != nil {
 		return end, fmt.Errorf("journal: read behind the end at %d: %w", end.Pos, err)
 	}
@@ -111,6 +114,17 @@ func (p *Replayer) Finish(fn func(Record) error) (End, error) {
 		return end, &HoleError{At: end.Pos, Durable: w.durable, Witness: fmt.Sprintf("the frame at %d", w.pos)}
 	}
 	return end, nil
+}
+
+// mayWitness reports whether a frame behind the end can show that the log has a hole.
+func (p *Replayer) mayWitness(frame Record) bool {
+	switch {
+	case !p.Forks, frame.Inc == p.end.Inc:
+		return true
+	case frame.Inc < p.end.Inc, frame.Inc > p.h.Inc:
+		return false
+	}
+	return frame.Inc == p.h.Inc || frame.Pos < p.h.Start
 }
 
 // admits reports whether f may follow the mark.
@@ -126,7 +140,7 @@ func (h Header) admits(f frameHeader, at Mark, lim Limits) bool {
 // beyond looks for an intact frame behind the end of the log and returns the one that knows
 // of the highest durable position. Frames of an earlier round over the same place claim
 // other positions and do not count.
-func beyond(read ReadFunc, end Pos, lim Limits) (best frameHeader, err error) {
+func beyond(read ReadFunc, end Pos, lim Limits, mayWitness func(Record) bool) (best frameHeader, err error) {
 	for at, limit := end, end+Pos(lim.Window()+lim.Ahead()); at < limit; {
 		r := reader{read: read, pos: at}
 		buf, err := r.have(int(limit - at))
@@ -134,7 +148,7 @@ func beyond(read ReadFunc, end Pos, lim Limits) (best frameHeader, err error) {
 			return best, err
 		}
 		for rec, durable := range Scan(buf, at) {
-			if len(rec.Data) <= lim.Record && durable > best.durable {
+			if len(rec.Data) <= lim.Record && durable > best.durable && mayWitness(rec) {
 				best = frameHeader{pos: rec.Pos, durable: durable}
 			}
 		}

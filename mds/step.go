@@ -108,6 +108,7 @@ func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 		r.env.FindAwaitedOSD(r.cfg.MetaPool)
 		r.sessions.EvictBlocklisted()
 		r.avoidNumbersOfNewerCopies()
+		r.log.ExpireSoon() // it may have grown while the metadata was unconfirmed
 		r.strays.MapChanged()
 		r.caps.Sizes.MapChanged()
 	}

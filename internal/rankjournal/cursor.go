@@ -30,7 +30,9 @@ type Pass struct {
 // data is valid until apply returns. Frames are checked against h, but h.Expire is ignored.
 func (c *Cursor) Begin(read journal.ReadFunc, h journal.Header, apply func(entry journal.Record) error) *Pass {
 	h.Expire = c.mark
-	return &Pass{cursor: c, frames: journal.NewReplayer(read, h, journal.DefaultLimits), apply: apply}
+	frames := journal.NewReplayer(read, h, journal.DefaultLimits)
+	frames.Forks = true // a revival takes back only the PGs that the chosen copy has written to
+	return &Pass{cursor: c, frames: frames, apply: apply}
 }
 
 // Until reads the frames that begin before limit. It stops without an error where no intact frame

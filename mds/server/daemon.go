@@ -285,8 +285,10 @@ func (d *Daemon) Stop(ctx context.Context) error {
 	d.mu.Lock()
 	clean := !d.ended
 	d.stopping = true
-	replaying := d.rank != nil && d.state == clustermap.RankReplay
-	if clean && d.rank != nil && !replaying {
+	// A rank in replay has nothing to flush. The flush of unconfirmed metadata would overwrite the directories
+	// to which a newer copy of the journal applies.
+	keepsJournal := d.rank != nil && (d.state == clustermap.RankReplay || d.metadataIsUnconfirmed())
+	if clean && d.rank != nil && !keepsJournal {
 		d.step(mds.Event{Kind: mds.Stop})
 	}
 	touched := d.takeTouched()
@@ -294,7 +296,7 @@ func (d *Daemon) Stop(ctx context.Context) error {
 	d.mu.Unlock()
 	flush(touched, nil)
 	var err error
-	if clean && replaying { // it has nothing to flush, and its successor replays the same journal
+	if clean && keepsJournal {
 		d.silence()
 		d.sayEnded(ctx)
 	} else if clean {
@@ -313,6 +315,16 @@ func (d *Daemon) Stop(ctx context.Context) error {
 	}
 	d.shut()
 	return err
+}
+
+func (d *Daemon) metadataIsUnconfirmed() bool {
+	osds, metaPool := d.mon.OSDMap(), d.mon.FSMap().MetaPool
+	for pg, config := range osds.PGs {
+		if pg.Pool == metaPool && len(osds.Awaited(config)) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // Kill ends it at once, as a crash would.

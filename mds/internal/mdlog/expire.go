@@ -53,9 +53,11 @@ const (
 
 // OverBudget reports whether updates that may fill so many eighths must wait for expiry.
 func (l *Log) OverBudget(eighths uint64) bool {
-	limit := l.cfg.MaxBytes / 8 * eighths
+	limit := l.maxBytes() / 8 * eighths
 	return limit > 0 && l.Size() > limit && len(l.segments) > l.Limits().Segments
 }
+
+func (l *Log) maxBytes() uint64 { return l.cfg.MaxBytes * uint64(l.stretch()) }
 
 // ReplayedHead records that a replayed entry began a segment.
 func (l *Log) ReplayedHead(at journal.Mark) { l.segments = append(l.segments, segment{start: at}) }
@@ -131,7 +133,7 @@ func (l *Log) Expire() {
 func (l *Log) surplus(keep int) int {
 	n := max(0, len(l.segments)-keep)
 	tooLong := func() bool {
-		return l.cfg.MaxBytes > 0 && uint64(l.End()-l.segments[n].start.Pos) > l.cfg.MaxBytes/2
+		return l.cfg.MaxBytes > 0 && uint64(l.End()-l.segments[n].start.Pos) > l.maxBytes()/2
 	}
 	for n+1 < len(l.segments) && (l.segments[n+1].start.Pos <= l.target || tooLong()) {
 		n++

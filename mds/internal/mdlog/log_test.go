@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
@@ -217,4 +218,36 @@ func TestObjectsOfAnInterruptedTrimAreRemoved(t *testing.T) {
 	if next := start(f.objects, false).settle(); len(next.objects) != kept || next.err != nil {
 		t.Errorf("%d objects after a restart, %v; want %d", len(next.objects), next.err, kept)
 	}
+}
+
+// unconfirmed starts a writer on metadata for which an OSD is awaited.
+func unconfirmed(store objects.Store) *fixture {
+	f := start(store, false)
+	f.env.OSDMap = &clustermap.OSDMap{Pools: map[uint32]clustermap.Pool{1: {PGNum: 1}}, OSDs: map[wire.OSDID]clustermap.OSD{0: {}},
+		PGs: map[wire.PGID]clustermap.PGConfig{{Pool: 1}: {Former: []clustermap.Former{{Since: 1}}}}}
+	f.env.FindAwaitedOSD(1)
+	return f.settle()
+}
+
+// A revival brings back only the first object here, since the newer history has written to no other.
+func TestAWriterOnAnOlderDiskLeavesTheNewerJournalReadable(t *testing.T) {
+	f := created()
+	f.add("a")
+	first := f.log.location().DataObject(0)
+	older := slices.Clone(f.settle().objects[first].Data)
+	f.add("b")
+	newer := f.settle().objects[first].Data
+
+	f.objects[first] = &objects.Object{Data: older}
+	f = unconfirmed(f.objects)
+	for range 7 { // into the second object, and beyond the usual number of segments
+		f.add(strings.Repeat("x", 1<<20))
+		f.head()
+		f.settle().log.Expire()
+	}
+	f = unconfirmed(f.settle().objects)
+	f.mustReplay(t, "|a|"+strings.Repeat("x|", 7)+"|")
+
+	f.objects[first] = &objects.Object{Data: newer}
+	f.mustReplay(t, "|ab")
 }

@@ -168,10 +168,16 @@ func (l *Log) PreviousWriter() journal.Incarnation { return l.previous }
 func (l *Log) open(to Applier, old journal.Header, end journal.End) {
 	inc := max(l.cfg.Incarnation, old.Inc+1, end.Inc+1)
 	l.previous = max(old.Inc, end.Inc)
-	l.writeHeader(journal.Header{Expire: old.Expire, Inc: inc, Start: end.Pos, Durable: end.Pos}, func() {
+	begin := func() {
 		l.w = journal.NewWriter(end.Mark, inc, journal.DefaultLimits)
 		l.start, l.firstWrite, l.durable = old.Expire.Pos, end.Pos, end.Pos
 		l.removeLeftovers(uint64(l.start) / journal.ObjectBytes)
 		to.Opened(end.Records == 0)
-	})
+	}
+	// A newer copy of the journal may need the old header, and a revival would not bring that back.
+	if _, unconfirmed := l.env.AwaitedOSD(); unconfirmed && old.Inc != 0 {
+		begin()
+		return
+	}
+	l.writeHeader(journal.Header{Expire: old.Expire, Inc: inc, Start: end.Pos, Durable: end.Pos}, begin)
 }

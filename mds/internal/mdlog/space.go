@@ -12,6 +12,7 @@ const (
 	lowSpaceTrimmingNs = 30e9 // trimming may end the shortage for a moment only
 	lowSpaceSegments   = 2
 	minSegmentBytes    = 64 << 10
+	unconfirmedStretch = 8
 )
 
 // Space fits the journal into the OSDs' reserve. On a full volume the journals of all ranks live in
@@ -52,12 +53,21 @@ func (s *Space) Full() bool {
 	return s.env.OSDMap != nil && s.env.OSDMap.Full || s.env.Now < s.refuseUntil
 }
 
+// stretch is the factor by which the journal may outgrow its limits. While the metadata is unconfirmed, an expiry
+// would overwrite directories and delete entries that a newer copy of the journal needs.
+func (s *Space) stretch() int {
+	if _, unconfirmed := s.env.AwaitedOSD(); unconfirmed {
+		return unconfirmedStretch
+	}
+	return 1
+}
+
 // Limits returns the current limits. On small OSDs they shrink as soon as those are nearly full,
 // because one burst of an ordinary journal would use the reserve up.
 func (s *Space) Limits() Limits {
 	tight := s.segmentBytes < s.Normal.SegmentBytes && s.env.OSDMap != nil && s.env.OSDMap.NearFull
 	if !tight && !s.Full() && s.env.Now >= s.trimUntil {
-		return s.Normal
+		return Limits{SegmentBytes: s.Normal.SegmentBytes, Segments: s.Normal.Segments * s.stretch()}
 	}
 	return Limits{SegmentBytes: min(s.Normal.SegmentBytes, max(s.segmentBytes, minSegmentBytes)),
 		Segments: min(s.Normal.Segments, lowSpaceSegments), SpaceLow: true}
