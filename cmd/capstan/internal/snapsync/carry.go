@@ -138,7 +138,7 @@ func (r *round) carrySchedules(next Snapshot) {
 		s := want[path]
 		old, exists := have[path]
 		s.Paused = true
-		isOwn := exists && !old.Paused && !(r.switched && sameButForPause(s, old))
+		isOwn := exists && !old.Paused && (!r.switched || !sameButForPause(s, old))
 		if isOwn && r.switched {
 			r.status.KeptSchedules = append(r.status.KeptSchedules, filepath.Join(r.target.path, path))
 		}
