@@ -83,7 +83,8 @@ func bases(pattern string) iter.Seq2[string, string] {
 			if pattern[i] != '/' {
 				continue
 			}
-			if depth++; !yield(pattern[:i], pattern[i:]) {
+			depth++
+			if !yield(pattern[:i], pattern[i:]) {
 				return
 			}
 		}
