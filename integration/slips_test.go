@@ -28,7 +28,7 @@ func warned(line, says string) slip  { return slip{line: line, says: says, goesO
 
 // typed runs a command at a terminal, in place of the row's own.
 func typed(command string) string {
-	return `--help >/dev/null; script -qec "capstan ` + command + `" /dev/null`
+	return `--help >/dev/null; script -qec "exec capstan ` + command + `" /dev/null`
 }
 
 const (
@@ -117,10 +117,14 @@ var slips = map[string][]slip{
 		refused("$T/backup/ann $M/scratch/ --delete", "scratch/ann as the destination"),
 		refused("$T/backup . --delete", "backup/ann as the source"),
 		refused("$T/backup/gone $M/scratch --delete", "directories of other owners"),
-		refused("$T/backup/gone $M/scratch", "to 2003:0 755"),
-		refused("$(mktemp -dp $T) $M/scratch", "to 0:0 700"),
+		refused("$T/backup/gone $M/scratch", "becomes 2003:0 755"),
+		refused("$(mktemp -dp $T) $M/scratch", "becomes 0:0 700"),
 		refused(typed("copy $T/old job --delete"), "check both paths"),
-		warned("$T/old $(mkdir -p $T/reused/a; echo $T/reused) --delete", "deletes most of"),
+		warned("$T/old $(mkdir -p $T/reused/a; echo $T/reused) --delete", "deletes much of"),
+		warned(`--help >/dev/null; mkdir -p $T/www/a; script -qec "capstan copy $T/old $T/www --delete; true" /dev/null`, "warning: this copy"),
+		refused(typed("copy $T/old $(install -dm 1777 $T/all/a $T/all; echo $T/all) </dev/null"), "1777 becomes 0:0 755"),
+		refused(typed("copy $T/backup/gone $M/scratch/bob --delete"), "check both paths"),
+		refused("$(mkdir -p $T/site/{ann,bob}; echo $T/site) $M/scratch --delete", "that the source is mounted"),
 		refused("$T/backup/gone $M/volumes", "must belong to root"),
 		refused("$T/backup/ann $M --delete --exclude /volumes --exclude /bob", "directories of other owners"),
 		refused("$T/old $M/scratch --delete", "that the source is mounted"),

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
@@ -127,6 +127,14 @@ func warnOfBareSize(cmd *cobra.Command, name, text string) {
 	}
 }
 
-// isAttended reports whether a person has probably typed the command. A doubt may then stop it, whereas a script
-// must keep working.
-func isAttended() bool { return top.IsTerminal(os.Stdin) }
+// isAttended reports whether a person has typed the command. A doubt may then stop it, whereas a script must keep
+// working. An interactive shell makes each command the leader of a process group, and a script does not.
+func isAttended() bool {
+	terminal, err := os.Open("/dev/tty") // nohup and redirections leave it
+	if err != nil || terminal.Close() != nil {
+		return false
+	}
+	leader := syscall.Getpgrp()
+	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", leader))
+	return leader == os.Getpid() || leader == os.Getppid() && err == nil && string(name) == "sudo\n"
+}

@@ -62,7 +62,8 @@ type Copy struct {
 	inOtherPools   atomic.Uint64
 	unprotected    atomic.Uint64 // entries that have lost their flags for good
 	changedQuotas  atomic.Uint64 // directories of which a limit was removed or changed
-	keptTopQuota   atomic.Bool   // the destination keeps limits in place of the source's
+	removedLayouts atomic.Uint64
+	keptTopQuota   atomic.Bool // the destination keeps limits in place of the source's
 	settingsHidden atomic.Bool
 	reporting      sync.Mutex
 }
@@ -134,6 +135,10 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if n := c.changedQuotas.Load(); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d directories had limits of their own, and now have the quotas of the source, which may stop writers; "+
 			"--skip-xattr 'ceph.quota.*' keeps quotas", n))
+	}
+	if n := c.removedLayouts.Load(); n > 0 {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d directories have lost their own layouts, which the source lacks, so new files "+
+			"there may go to another pool; --skip-xattr 'ceph.*.layout' keeps layouts", n))
 	}
 	if c.keptTopQuota.Load() && c.SourceDir == nil {
 		c.Warnings = append(c.Warnings, "the destination keeps its own limits, so some limits of the source directory are not copied; "+

@@ -161,6 +161,7 @@ func (c *copier) copyDirLayout(d *dir, want ownLayout) error {
 	case !differs:
 		return err
 	case want.value == "":
+		c.removedLayouts.Add(1)
 		return inDestination(d.dst.RemoveXattr(wire.DirLayoutXattr))
 	}
 	return inDestination(d.dst.SetXattr(wire.DirLayoutXattr, want.value))

@@ -1,7 +1,9 @@
 package treecopy
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,31 +40,42 @@ func (r *run) checkLikeness() error {
 	if r.uid == 0 && src.Uid != 0 && dst.Uid == 0 && r.keptRecords.volumes == "." {
 		return fmt.Errorf("the destination %s must belong to root, and the source does not: name a volume in it", r.Destination)
 	}
-	if !r.Delete && !r.locksOut() || strings.HasSuffix(r.Source, "/.") {
+	if !r.Delete && !r.changesAccess() || strings.HasSuffix(r.Source, "/.") {
 		return nil
 	}
 	extra, common, err := r.sampleDestination()
-	if err != nil || len(extra) <= common {
+	isOthersHome := r.uid == 0 && src.Uid != 0 && dst.Uid != 0 && src.Uid != dst.Uid
+	if err != nil || len(extra) == 0 || len(extra) <= common && !isOthersHome {
 		return err
 	}
-	harm := fmt.Sprintf("changes the owner and mode of %s from %d:%d %o to %d:%d %o",
+	harm := fmt.Sprintf("replaces the owner, mode and ACL of %s: %d:%d %o becomes %d:%d %o",
 		r.Destination, dst.Uid, dst.Gid, dst.Perm(), src.Uid, src.Gid, src.Perm())
 	if r.Delete {
-		harm = fmt.Sprintf("deletes most of %s, such as %q", r.Destination, slices.Min(extra))
+		harm = fmt.Sprintf("deletes much of %s, such as %q", r.Destination, slices.Min(extra))
 	}
 	if advice := r.suspectSlip(extra, common); advice != "" {
-		return fmt.Errorf("nothing was done, because this copy %s: %s, or write %s/. if you mean that",
+		return fmt.Errorf("nothing was done, because this copy %s; %s, or write %s/. if you mean that",
 			harm, advice, strings.TrimRight(r.Source, "/"))
 	}
 	r.Warnings = append(r.Warnings, "this copy "+harm)
 	return nil
 }
 
-// locksOut reports whether users may lose the destination when it gets the owner and mode of the source.
-func (r *run) locksOut() bool {
-	const searchByGroupAndOthers = 0o011
+// changesAccess reports whether users may lose rights when the destination gets the attributes of the source, or
+// everybody may then write to it.
+func (r *run) changesAccess() bool {
+	const ofGroupAndOthers = 0o077
 	src, dst := r.roots.src, r.roots.dst
-	return r.uid == 0 && !sameOwner(&src.Stat_t, &dst.Stat_t) || dst.Perm()&^src.Perm()&searchByGroupAndOthers != 0
+	ours, hasACL, _ := dst.GetXattr(accessACL) // the copy reports a failure
+	theirs, _, _ := src.GetXattr(accessACL)
+	return r.uid == 0 && !sameOwner(&src.Stat_t, &dst.Stat_t) || hasACL && ours != theirs ||
+		dst.Perm()&^src.Perm()&ofGroupAndOthers != 0 || src.Perm()&^dst.Perm()&unix.S_IWOTH != 0
+}
+
+// locksOut reports whether the destination gets another user for its owner, or is closed to others.
+func (r *run) locksOut() bool {
+	src, dst := r.roots.src, r.roots.dst
+	return r.uid == 0 && src.Uid != dst.Uid || dst.Perm()&^src.Perm()&unix.S_IXOTH != 0
 }
 
 func sameOwner(a, b *unix.Stat_t) bool { return a.Uid == b.Uid && a.Gid == b.Gid }
@@ -76,26 +89,35 @@ func (r *run) suspectSlip(extra []string, common int) string {
 	isUnrelated := len(extra) > 10*common || // a few names may be the same by chance
 		isRenamed && (len(extra) > 3*common || !sameOwner(&src.Stat_t, &dst.Stat_t))
 	switch {
-	case r.Delete && isMadeForEmptying(r.Source):
+	case r.Delete && r.isMadeForEmptying():
+		return ""
+	case !r.Delete && !r.locksOut(): // too little harm to stop a script
 	case isRenamed && hasDirectory(src, dstName) && !hasDirectory(dst, dstName):
 		return "name " + filepath.Join(r.Source, dstName) + " as the source"
 	case isRenamed && hasDirectory(dst, srcName) && r.sourceLacks(srcName):
 		return "name " + filepath.Join(r.Destination, srcName) + " as the destination"
 	case isUnrelated && r.hasOthersDirectory(extra):
 		return "it holds directories of other owners, so check both paths and that the source is mounted"
-	case r.Attended && r.DryRun == nil:
+	}
+	if r.Attended && r.DryRun == nil {
 		return "check both paths"
 	}
 	return ""
 }
 
-// isMadeForEmptying knows the sources with which people empty a tree by rsync. A bare mountpoint has another name.
-func isMadeForEmptying(source string) bool {
-	if name := lastName(source); !strings.Contains(name, "empty") && !strings.HasPrefix(name, "tmp.") {
+// isMadeForEmptying knows the sources with which people empty a tree by rsync. By hand, mktemp also makes mountpoints.
+func (r *run) isMadeForEmptying() bool {
+	name := lastName(r.Source)
+	return (strings.Contains(name, "empty") || strings.HasPrefix(name, "tmp.") && !r.Attended) && isEmptyDirectory(r.Source)
+}
+
+func isEmptyDirectory(path string) bool {
+	dir, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
 		return false
 	}
-	entries, err := os.ReadDir(source)
-	return err == nil && len(entries) == 0
+	_, err = dir.Readdirnames(1)
+	return dir.Close() == nil && errors.Is(err, io.EOF)
 }
 
 // hasOthersDirectory looks for one whose user or group is that of neither root. It tries some entries of the
@@ -120,7 +142,7 @@ func (r *run) hasOthersDirectory(names []string) bool {
 		slices.ContainsFunc(names[:min(len(names), maxListings)], holdsOthers)
 }
 
-// sampleDestination returns the names in the destination's first listing that --delete would delete, and counts
+// sampleDestination returns the names in the destination's first listing that --delete would delete or empty, and counts
 // those that the source has too.
 func (r *run) sampleDestination() (extra []string, common int, _ error) {
 	top, err := r.roots.dst.Descend(nil)
@@ -132,6 +154,9 @@ func (r *run) sampleDestination() (extra []string, common int, _ error) {
 	for _, e := range entries {
 		switch {
 		case e.Name == "lost+found", r.keptRecords.InTree(e.Name):
+		case r.Delete && hasDirectory(r.roots.src, e.Name) && isEmptyDirectory(r.Source+"/"+e.Name) &&
+			r.deletesIn(r.exclusions, e.Name, e.Kind == unix.S_IFDIR): // perhaps a bare mountpoint
+			extra = append(extra, e.Name)
 		case !r.sourceLacks(e.Name):
 			common++
 		case !r.exclusions.Covers(e.Name, e.Kind == unix.S_IFDIR):
