@@ -28,7 +28,7 @@ func warned(line, says string) slip  { return slip{line: line, says: says, goesO
 
 // typed runs a command at a terminal, in place of the row's own.
 func typed(command string) string {
-	return `--help >/dev/null; script -qec "exec capstan ` + command + `" /dev/null`
+	return `--help >/dev/null; HISTFILE= script -qec "bash --norc" /dev/null <<<"timeout 60 capstan ` + command + `; exit"`
 }
 
 const (
@@ -124,6 +124,8 @@ var slips = map[string][]slip{
 		warned(`--help >/dev/null; mkdir -p $T/www/a; script -qec "capstan copy $T/old $T/www --delete; true" /dev/null`, "warning: this copy"),
 		refused(typed("copy $T/old $(install -dm 1777 $T/all/a $T/all; echo $T/all) </dev/null"), "1777 becomes 0:0 755"),
 		refused(typed("copy $T/backup/gone $M/scratch/bob --delete"), "check both paths"),
+		refused("$(mkdir $T/moved; ln -s $M/scratch/{ann,bob} $T/moved; echo $T/moved) $M/scratch --delete", "other owners"),
+		refused(typed("copy $(mkdir $T/like; touch $T/like/f; echo $T/like) $M/scratch/bob"), "replaces the owner"),
 		refused("$(mkdir -p $T/site/{ann,bob}; echo $T/site) $M/scratch --delete", "that the source is mounted"),
 		refused("$T/backup/gone $M/volumes", "must belong to root"),
 		refused("$T/backup/ann $M --delete --exclude /volumes --exclude /bob", "directories of other owners"),

@@ -2,11 +2,9 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"unicode"
 
 	"github.com/spf13/cobra"
@@ -125,16 +123,4 @@ func warnOfBareSize(cmd *cobra.Command, name, text string) {
 	if n, notBare := strconv.Atoi(text); notBare == nil && n > 0 && n < 1024 {
 		warnf(cmd, "%s %d means bytes; give a unit, as in %[2]dM", name, n)
 	}
-}
-
-// isAttended reports whether a person has typed the command. A doubt may then stop it, whereas a script must keep
-// working. An interactive shell makes each command the leader of a process group, and a script does not.
-func isAttended() bool {
-	terminal, err := os.Open("/dev/tty") // nohup and redirections leave it
-	if err != nil || terminal.Close() != nil {
-		return false
-	}
-	leader := syscall.Getpgrp()
-	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", leader))
-	return leader == os.Getpid() || leader == os.Getppid() && err == nil && string(name) == "sudo\n"
 }

@@ -44,13 +44,13 @@ func (r *run) checkLikeness() error {
 		return nil
 	}
 	extra, common, err := r.sampleDestination()
-	isOthersHome := r.uid == 0 && src.Uid != 0 && dst.Uid != 0 && src.Uid != dst.Uid
-	if err != nil || len(extra) == 0 || len(extra) <= common && !isOthersHome {
+	isOthersHome := r.uid == 0 && dst.Uid != 0 && src.Uid != dst.Uid && len(extra)+common > 0
+	if err != nil || len(extra) <= common && !isOthersHome {
 		return err
 	}
 	harm := fmt.Sprintf("replaces the owner, mode and ACL of %s: %d:%d %o becomes %d:%d %o",
 		r.Destination, dst.Uid, dst.Gid, dst.Perm(), src.Uid, src.Gid, src.Perm())
-	if r.Delete {
+	if r.Delete && len(extra) > 0 {
 		harm = fmt.Sprintf("deletes much of %s, such as %q", r.Destination, slices.Min(extra))
 	}
 	if advice := r.suspectSlip(extra, common); advice != "" {
@@ -64,12 +64,16 @@ func (r *run) checkLikeness() error {
 // changesAccess reports whether users may lose rights when the destination gets the attributes of the source, or
 // everybody may then write to it.
 func (r *run) changesAccess() bool {
-	const ofGroupAndOthers = 0o077
+	const forSharing = unix.S_ISGID | unix.S_ISVTX | unix.S_IRWXG | unix.S_IRWXO
 	src, dst := r.roots.src, r.roots.dst
-	ours, hasACL, _ := dst.GetXattr(accessACL) // the copy reports a failure
-	theirs, _, _ := src.GetXattr(accessACL)
-	return r.uid == 0 && !sameOwner(&src.Stat_t, &dst.Stat_t) || hasACL && ours != theirs ||
-		dst.Perm()&^src.Perm()&ofGroupAndOthers != 0 || src.Perm()&^dst.Perm()&unix.S_IWOTH != 0
+	losesACL := func(name string) bool {
+		ours, has, _ := dst.GetXattr(name) // the copy reports a failure
+		theirs, _, _ := src.GetXattr(name)
+		return has && ours != theirs
+	}
+	losesGroup := src.Gid != dst.Gid && (r.uid == 0 || src.Uid == r.uid)
+	return r.locksOut() || losesGroup || losesACL(accessACL) || losesACL(defaultACL) ||
+		dst.Perm()&^src.Perm()&forSharing != 0 || src.Perm()&^dst.Perm()&unix.S_IWOTH != 0
 }
 
 // locksOut reports whether the destination gets another user for its owner, or is closed to others.
@@ -154,8 +158,7 @@ func (r *run) sampleDestination() (extra []string, common int, _ error) {
 	for _, e := range entries {
 		switch {
 		case e.Name == "lost+found", r.keptRecords.InTree(e.Name):
-		case r.Delete && hasDirectory(r.roots.src, e.Name) && isEmptyDirectory(r.Source+"/"+e.Name) &&
-			r.deletesIn(r.exclusions, e.Name, e.Kind == unix.S_IFDIR): // perhaps a bare mountpoint
+		case r.Delete && r.isHollowedOut(e.Name):
 			extra = append(extra, e.Name)
 		case !r.sourceLacks(e.Name):
 			common++
@@ -164,6 +167,19 @@ func (r *run) sampleDestination() (extra []string, common int, _ error) {
 		}
 	}
 	return extra, common, inDestination(ignoreUnreachable(err))
+}
+
+// isHollowedOut reports whether a directory of the destination would lose its contents because the source has only a
+// stand-in for it: a link that a move has left, or an empty directory of root, as a bare mountpoint is.
+func (r *run) isHollowedOut(name string) bool {
+	st, err := r.roots.src.StatEntry(name)
+	if err != nil || !hasDirectory(r.roots.dst, name) {
+		return false
+	}
+	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
+		return !r.exclusions.Covers(name, true)
+	}
+	return st.Uid == 0 && isEmptyDirectory(r.Source+"/"+name) && r.deletesIn(r.exclusions, name, true)
 }
 
 func hasDirectory(parent *node, name string) bool {
