@@ -126,6 +126,7 @@ var slips = map[string][]slip{
 		refused(typed("copy $T/backup/gone $M/scratch/bob --delete"), "check both paths"),
 		refused("$(mkdir $T/moved; ln -s $M/scratch/{ann,bob} $T/moved; echo $T/moved) $M/scratch --delete", "other owners"),
 		refused(typed("copy $(mkdir $T/like; touch $T/like/f; echo $T/like) $M/scratch/bob"), "replaces the owner"),
+		refused(typed("copy $(mkdir -p $T/part/job; touch $T/part/f; echo $T/part) . --delete"), "this copy empties"),
 		refused("$(mkdir -p $T/site/{ann,bob}; echo $T/site) $M/scratch --delete", "that the source is mounted"),
 		refused("$T/backup/gone $M/volumes", "must belong to root"),
 		refused("$T/backup/ann $M --delete --exclude /volumes --exclude /bob", "directories of other owners"),
@@ -153,6 +154,7 @@ var slips = map[string][]slip{
 	"snap restore": {
 		refused("--direct .snap/s", fromTheRoot),
 		refused("$M/home", "snapshot"),
+		refused("$(ln -s /var $M/new/l; mkdir $M/new/.snap/s; echo $M/new/.snap/s/l/..)", "after the symbolic link"),
 		refused("$M/home/.snap/typo", "no such file"),
 	},
 	"snap rmtree": {

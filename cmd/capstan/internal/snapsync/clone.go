@@ -43,7 +43,7 @@ func Clone(ctx context.Context, s *vfs.Session, source, target string) (totals s
 	if err != nil || !client.InSnapshot(from) {
 		return totals, cmp.Or(err, fmt.Errorf("%q is no longer in a snapshot", source))
 	}
-	above, name := filepath.Split(filepath.Clean(target))
+	above, name := splitLast(target)
 	parent, err := openLive(cmp.Or(above, "."))
 	if err != nil {
 		return totals, err

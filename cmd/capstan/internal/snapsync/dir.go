@@ -7,6 +7,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -160,10 +162,13 @@ func locate(path string) (*location, error) {
 	if err != nil {
 		return nil, nofollow.Wrap(path, err)
 	}
-	rest = nofollow.Names(filepath.Join(rest...))
 	dirPath, err := realPath(n)
+	if link := linkBeforeDots(n, rest); link != "" {
+		err = fmt.Errorf("%q has .. after the symbolic link %q: give the path without that link", path, link)
+	}
+	rest = nofollow.Names(filepath.Join(rest...))
 	if len(rest) < 2 || rest[0] != wire.SnapDirName {
-		err = fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", path)
+		err = cmp.Or(err, fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", path))
 	}
 	if err != nil {
 		n.Close()
@@ -171,6 +176,29 @@ func locate(path string) (*location, error) {
 	}
 	dir, err := liveDirOf(n, dirPath)
 	return &location{dir, rest[1], rest[2:]}, err
+}
+
+// linkBeforeDots returns a symbolic link among the names below dir that precedes a "..", or "". The kernel would
+// go to the parent of the link's target.
+func linkBeforeDots(dir *node, names []string) string {
+	for i, name := range names {
+		if !slices.Contains(names[i+1:], "..") {
+			break
+		}
+		st, err := dir.StatEntry(filepath.Join(names[:i+1]...))
+		if err == nil && st.Mode&unix.S_IFMT == unix.S_IFLNK {
+			return name
+		}
+	}
+	return ""
+}
+
+// splitLast leaves each ".." to the kernel, unlike filepath.Clean.
+func splitLast(path string) (above, name string) {
+	for len(path) > 1 && (strings.HasSuffix(path, "/") || strings.HasSuffix(path, "/.")) {
+		path = path[:len(path)-1]
+	}
+	return filepath.Split(path)
 }
 
 // openSource returns the directory that the path names.

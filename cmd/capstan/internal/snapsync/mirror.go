@@ -199,7 +199,7 @@ func (m *Mirror) checkOutside(ctx context.Context, source, dir *liveDir, search 
 }
 
 func (m *Mirror) createTarget(ctx context.Context, source *liveDir) (*liveDir, error) {
-	above, name := filepath.Split(filepath.Clean(m.Target))
+	above, name := splitLast(m.Target)
 	parent, err := openLive(cmp.Or(above, "."))
 	if err != nil {
 		return nil, err

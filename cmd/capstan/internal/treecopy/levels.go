@@ -45,8 +45,11 @@ func (r *run) checkLikeness() error {
 	}
 	extra, common, err := r.sampleDestination()
 	isOthersHome := r.uid == 0 && dst.Uid != 0 && src.Uid != dst.Uid && len(extra)+common > 0
-	if err != nil || len(extra) <= common && !isOthersHome {
+	if err != nil {
 		return err
+	}
+	if len(extra) <= common && !isOthersHome {
+		return r.checkEmptied()
 	}
 	harm := fmt.Sprintf("replaces the owner, mode and ACL of %s: %d:%d %o becomes %d:%d %o",
 		r.Destination, dst.Uid, dst.Gid, dst.Perm(), src.Uid, src.Gid, src.Perm())
@@ -59,6 +62,31 @@ func (r *run) checkLikeness() error {
 	}
 	r.Warnings = append(r.Warnings, "this copy "+harm)
 	return nil
+}
+
+// checkEmptied doubts a copy that deletes all in a directory at the top because the source's is empty. A mount may be
+// missing, or the paths may be swapped.
+func (r *run) checkEmptied() error {
+	if !r.Delete || r.DryRun != nil {
+		return nil
+	}
+	entries, err := r.firstListing()
+	for _, e := range entries {
+		if !hasDirectory(r.roots.src, e.Name) || !hasDirectory(r.roots.dst, e.Name) || !isEmptyDirectory(r.Source+"/"+e.Name) ||
+			!r.deletesIn(r.exclusions, e.Name, true) {
+			continue
+		}
+		harm := fmt.Sprintf("this copy empties %s, because %s is empty", filepath.Join(r.Destination, e.Name), filepath.Join(r.Source, e.Name))
+		if r.Attended {
+			return fmt.Errorf("nothing was done: %s; check both paths and the mounts, or write %s/. if you mean that",
+				harm, strings.TrimRight(r.Source, "/"))
+		}
+		if r.hasOthersDirectory([]string{e.Name}) {
+			r.Warnings = append(r.Warnings, harm)
+			break
+		}
+	}
+	return err
 }
 
 // changesAccess reports whether users may lose rights when the destination gets the attributes of the source, or
@@ -149,12 +177,7 @@ func (r *run) hasOthersDirectory(names []string) bool {
 // sampleDestination returns the names in the destination's first listing that --delete would delete or empty, and counts
 // those that the source has too.
 func (r *run) sampleDestination() (extra []string, common int, _ error) {
-	top, err := r.roots.dst.Descend(nil)
-	if err != nil {
-		return nil, 0, inDestination(err)
-	}
-	defer top.Close()
-	entries, err := top.List()
+	entries, err := r.firstListing()
 	for _, e := range entries {
 		switch {
 		case e.Name == "lost+found", r.keptRecords.InTree(e.Name):
@@ -166,7 +189,17 @@ func (r *run) sampleDestination() (extra []string, common int, _ error) {
 			extra = append(extra, e.Name)
 		}
 	}
-	return extra, common, inDestination(ignoreUnreachable(err))
+	return extra, common, err
+}
+
+func (r *run) firstListing() ([]treewalk.Entry, error) {
+	top, err := r.roots.dst.Descend(nil)
+	if err != nil {
+		return nil, inDestination(err)
+	}
+	defer top.Close()
+	entries, err := top.List()
+	return entries, inDestination(ignoreUnreachable(err))
 }
 
 // isHollowedOut reports whether a directory of the destination would lose its contents because the source has only a
