@@ -34,7 +34,12 @@ func mountCmd() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			warn := func(note string) { cmd.PrintErrln("warning:", note) }
 			o, err := mount.ParseCommandOptions(options, false)
-			err = cmp.Or(err, direct.CheckSubdir(subdir), direct.CheckSubdir(o.TypedSubdir))
+			err = cmp.Or(err, direct.CheckSubdir(subdir))
+			for _, option := range fuse.SplitOptions(strings.Join(options, ",")) {
+				if typed, isSubdir := strings.CutPrefix(option, "subdir="); isSubdir {
+					err = cmp.Or(err, direct.CheckSubdir(typed))
+				}
+			}
 			if err == nil && subdir != "" {
 				subdir, err = mount.CleanSubdir(subdir)
 			}

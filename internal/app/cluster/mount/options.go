@@ -19,11 +19,10 @@ type Options struct {
 	Kernel string
 	Cache  Cache
 
-	Remount     bool // change the flags of an existing mount
-	Restart     bool // the guard starts a successor if the mount process dies
-	Startup     Startup
-	TypedSubdir string // Subdir before it was cleaned
-	Skipped     string // the unknown options of a sloppy list
+	Remount bool // change the flags of an existing mount
+	Restart bool // the guard starts a successor if the mount process dies
+	Startup Startup
+	Skipped string // the unknown options of a sloppy list
 }
 
 // ParseOptions parses a -o list. It skips options meant for mount(8), fstab and systemd. An unknown
@@ -50,7 +49,6 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 		case key == "log" && has:
 			o.Log = val
 		case key == "subdir" && has:
-			o.TypedSubdir = val
 			if o.Subdir, err = CleanSubdir(val); err != nil {
 				return o, err
 			}
