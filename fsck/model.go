@@ -25,6 +25,8 @@ type Params struct {
 	AddedPools         []uint32  // data pools besides DataPool
 	Snapshots          bool      // the file system has used snapshots, even if its table has none
 
+	Revived []wire.Rank // have not been active since another copy of the metadata was chosen
+
 	Unfolded    map[wire.Ino]bool // directories whose names all enter the model (fold.go)
 	JournalLost bool              // entries are lost, so a repair trusts data objects over sizes
 

@@ -58,6 +58,9 @@ type Replayer struct {
 	// Forks says that frames of a discarded history may lie behind the end, because the store has taken back only
 	// some of the log's objects. Its writers must have stored no header.
 	Forks bool
+	// JustForked says that no writer has run since that happened. At any other time, the frame of a writer whom the
+	// header does not know shows that the header is outdated.
+	JustForked bool
 }
 
 // NewReplayer begins at h.Expire.
@@ -121,8 +124,10 @@ func (p *Replayer) mayWitness(frame Record) bool {
 	switch {
 	case !p.Forks, frame.Inc == p.end.Inc:
 		return true
-	case frame.Inc < p.end.Inc, frame.Inc > p.h.Inc:
+	case frame.Inc < p.end.Inc:
 		return false
+	case frame.Inc > p.h.Inc:
+		return !p.JustForked
 	}
 	return frame.Inc == p.h.Inc || frame.Pos < p.h.Start
 }

@@ -147,6 +147,7 @@ func newRank(cfg Config, warm standby.Handover) *Rank {
 
 func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
+		Revived:  cfg.Rejected == clustermap.RejectedMetadata,
 		Limits:   mdlog.Limits{SegmentBytes: cfg.SegmentBytes, Segments: cfg.MaxSegments},
 		MaxBytes: cfg.budget().JournalBytes(), SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, &r.env, logHost{r}, r.store)
 	r.data = purge.IO{Store: r.store, Env: &r.env}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -83,7 +84,7 @@ func followJournals(ctx context.Context, o Objects, p fsck.Params, ranks []wire.
 	var begun sync.WaitGroup
 	for i, rank := range ranks {
 		f := &follower{scratch: s, spool: s.spool()}
-		f.tail = tail{o: o, pool: p.MetaPool, rank: rank, live: p.Runs(rank),
+		f.tail = tail{o: o, pool: p.MetaPool, rank: rank, live: p.Runs(rank), revived: slices.Contains(p.Revived, rank),
 			each: func(at journal.Pos, entry []byte) error { return f.spool.Add(uint64(at), entry) }}
 		j.followers = append(j.followers, f)
 		begun.Add(1)

@@ -31,11 +31,12 @@ func (d *damage) Unwrap() error { return d.err }
 
 // tail reads a rank's journal on and on.
 type tail struct {
-	o    Objects
-	pool uint32
-	rank wire.Rank
-	live bool
-	each func(at journal.Pos, entry []byte) error
+	o       Objects
+	pool    uint32
+	rank    wire.Rank
+	live    bool
+	revived bool
+	each    func(at journal.Pos, entry []byte) error
 
 	head   journal.Header
 	cursor rankjournal.Cursor // read up to here
@@ -84,7 +85,7 @@ func (t *tail) follow(ctx context.Context) error {
 			t.head = h // a failover: the successor has replayed all that was read
 		}
 		apply := func(entry journal.Record) error { return t.each(entry.Pos, entry.Data) }
-		end, err := t.cursor.Begin(t.read(ctx), h, apply).Finish()
+		end, err := t.cursor.Begin(t.read(ctx), h, apply).AfterRevival(t.revived).Finish()
 		var unjoined *rankjournal.JoinError
 		switch {
 		case h.Expire.Pos > end.Pos:

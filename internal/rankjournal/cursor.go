@@ -35,6 +35,12 @@ func (c *Cursor) Begin(read journal.ReadFunc, h journal.Header, apply func(entry
 	return &Pass{cursor: c, frames: frames, apply: apply}
 }
 
+// AfterRevival says whether the metadata was revived from another copy, and the rank has not been active since.
+func (p *Pass) AfterRevival(revived bool) *Pass {
+	p.frames.JustForked = revived
+	return p
+}
+
 // Until reads the frames that begin before limit. It stops without an error where no intact frame
 // follows. An error of apply is returned as it is.
 func (p *Pass) Until(limit journal.Pos) error { return p.frames.Until(limit, p.accept) }

@@ -24,6 +24,7 @@ type expiry struct {
 	due      bool
 	writing  bool // the header
 	drained  func()
+	unstored *journal.Header // what this writer has put off while the metadata is unconfirmed
 }
 
 // Start returns where a replay would begin.
@@ -101,7 +102,7 @@ func (l *Log) Expire() {
 	if n > 0 {
 		l.host.FlushBefore(l.segments[n].start.Pos)
 	}
-	if l.writing {
+	if l.writing || l.storeHeaderOnceConfirmed() {
 		return
 	}
 	if l.Draining() {
@@ -118,7 +119,7 @@ func (l *Log) Expire() {
 		l.continueDrain()
 		return
 	}
-	l.writing = true
+	l.writing, l.unstored = true, nil
 	start := l.segments[free].start
 	l.writeHeader(journal.Header{Expire: start, Inc: l.w.Incarnation(), Start: l.firstWrite, Durable: l.durable}, func() {
 		l.freeBefore(start.Pos)
@@ -126,6 +127,20 @@ func (l *Log) Expire() {
 		l.host.Expired(start.Pos)
 		l.Expire()
 	})
+}
+
+// storeHeaderOnceConfirmed reports whether it has begun to write. fsck tells by the header that a rank has run.
+func (l *Log) storeHeaderOnceConfirmed() bool {
+	if _, unconfirmed := l.env.AwaitedOSD(); unconfirmed || l.unstored == nil {
+		return false
+	}
+	h := *l.unstored
+	l.writing, l.unstored = true, nil
+	l.writeHeader(h, func() {
+		l.writing = false
+		l.Expire()
+	})
+	return true
 }
 
 // surplus counts the segments that should expire if keep may stay. One step can write a segment of

@@ -28,6 +28,7 @@ type Config struct {
 	Limits        Limits              // unless space is low
 	MaxBytes      uint64              // the longest journal within the recovery budget; 0: no limit
 	Create        bool                // a missing journal is an empty one
+	Revived       bool                // frames of a rejected copy may lie behind the end
 	SlowNs        int64               // a commit that takes longer counts as lag
 	MaxLagGraceNs int64               // the longest that lag counts after its end
 }

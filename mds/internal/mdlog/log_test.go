@@ -2,6 +2,7 @@ package mdlog
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -249,5 +250,13 @@ func TestAWriterOnAnOlderDiskLeavesTheNewerJournalReadable(t *testing.T) {
 	f.mustReplay(t, "|a|"+strings.Repeat("x|", 7)+"|")
 
 	f.objects[first] = &objects.Object{Data: newer}
-	f.mustReplay(t, "|ab")
+	if unrevived := start(f.objects, false).settle(); !errors.Is(unrevived.err, journal.ErrHole) {
+		t.Errorf("without a revival, the frames of a later writer give %v", unrevived.err)
+	}
+	revived := start(f.objects, false)
+	revived.log.cfg.Revived = true
+	revived.settle()
+	if revived.applied != "|ab" || revived.err != nil {
+		t.Errorf("replayed %q, %v", revived.applied, revived.err)
+	}
 }

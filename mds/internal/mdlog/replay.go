@@ -73,7 +73,7 @@ func (l *Log) Resume(to Applier, followed []journal.Mark) {
 		at := from.Pos / chunkBytes * chunkBytes
 		l.reader = &reader{to: to, header: h, chunks: map[journal.Pos][]byte{}, first: at, have: at, asked: at}
 		l.reader.cursor = rankjournal.At(from)
-		l.reader.pass = l.reader.cursor.Begin(l.reader.read, h, to.Apply)
+		l.reader.pass = l.reader.cursor.Begin(l.reader.read, h, to.Apply).AfterRevival(l.cfg.Revived)
 		l.readChunks()
 	})
 }
@@ -176,6 +176,7 @@ func (l *Log) open(to Applier, old journal.Header, end journal.End) {
 	}
 	// A newer copy of the journal may need the old header, and a revival would not bring that back.
 	if _, unconfirmed := l.env.AwaitedOSD(); unconfirmed && old.Inc != 0 {
+		l.unstored = &journal.Header{Expire: old.Expire, Inc: inc, Start: end.Pos, Durable: end.Pos}
 		begin()
 		return
 	}

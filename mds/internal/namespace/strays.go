@@ -24,6 +24,9 @@ type Strays struct {
 	doubtful map[wire.Ino]*cache.Inode
 }
 
+// maxDoubtful limits the removed directories that wait for the confirmation of the metadata.
+const maxDoubtful = 10_000
+
 // NewStrays returns an empty queue.
 func NewStrays(tree *Tree, table *sessions.Table, data purge.IO) *Strays {
 	s := &Strays{tree: tree, sessions: table, doubtful: map[wire.Ino]*cache.Inode{}}
@@ -34,6 +37,10 @@ func NewStrays(tree *Tree, table *sessions.Table, data purge.IO) *Strays {
 // Consider is called when in may have lost its last link, cap, lock or pin.
 func (s *Strays) Consider(in *cache.Inode) {
 	if in.IsStray() && !in.Purging && !in.Dropped() && !in.IsStub() {
+		// The newer copy may keep its files' names in the object of a directory that was removed here.
+		if _, unconfirmed := s.tree.Env.AwaitedOSD(); unconfirmed && in.IsDir() && len(s.doubtful) < maxDoubtful {
+			s.doubtful[in.Ino()] = in
+		}
 		s.Queue.Consider(in)
 	}
 }

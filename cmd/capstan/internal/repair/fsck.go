@@ -151,6 +151,9 @@ func openStore(ctx context.Context, e *connect.Env) (*objectStore, fsck.Params, 
 	p := fsck.Params{Rank: fsckRank, MetaPool: fs.MetaPool, DataPool: fs.DataPool, ObjectSize: uint32(e.Conf.ObjectSize), InoRanges: in.InoRanges,
 		AddedPools: fs.AddedPools, Snapshots: fs.Snapshots, Live: held(in.State), Now: wire.TimeOf(time.Now())}
 	for _, r := range slices.Sorted(maps.Keys(fs.Ranks)) {
+		if fs.Ranks[r].Rejected == clustermap.RejectedMetadata {
+			p.Revived = append(p.Revived, r)
+		}
 		if o := fs.Ranks[r]; r != fsckRank && o.Created {
 			p.Others = append(p.Others, fsck.Other{Rank: r, InoRanges: o.InoRanges})
 			p.Live = p.Live || held(o.State)
