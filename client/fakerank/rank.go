@@ -192,6 +192,9 @@ func (l *link) run() {
 		l.in = nil
 		l.mu.Unlock()
 		l.r.mu.Lock()
+		if !l.r.links[l] { // the rank has failed, and its successor does not read this link
+			in = nil
+		}
 		for _, m := range in {
 			l.r.handle(l, m)
 		}
