@@ -56,6 +56,11 @@ func (m *OSDMap) AwaitedDown(c PGConfig) (wire.OSDID, bool) {
 	return wire.NoOSD, false
 }
 
+// AllOlder reports whether the disks of all members of a PG are known to have lost writes.
+func (m *OSDMap) AllOlder(c PGConfig) bool {
+	return !slices.ContainsFunc(c.InSync, func(mb Member) bool { return !m.OSDs[mb.ID].Older })
+}
+
 // AwaitingPGs counts, for each OSD, the PGs that await it.
 func (m *OSDMap) AwaitingPGs() map[wire.OSDID]int {
 	counts := map[wire.OSDID]int{}

@@ -72,6 +72,9 @@ type OSD struct {
 	// The epoch of its own maps when it refused, and the leadership that has made that. A boot clears both.
 	RefusedAt    wire.Epoch `wire:"optional,7" json:",omitempty"`
 	RefusedUnder uint64     `wire:"optional,7" json:",omitempty"`
+
+	// Older says that its disk has lost writes, and that some of its PGs have not been compared since.
+	Older bool `wire:"optional,7" json:",omitempty"`
 }
 
 // Member is an OSD with the store it had when it became in sync (rule R1).

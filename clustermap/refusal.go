@@ -49,6 +49,7 @@ func osdFor(o OSD, level wire.Level) OSD {
 	if level < wire.Level7 {
 		o.RefusesMap = false
 		o.RefusedAt, o.RefusedUnder = 0, 0
+		o.Older = false
 	}
 	return o
 }

@@ -72,7 +72,7 @@ func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
 	must(t, syscall.Kill(pid, syscall.SIGCONT))
 	rewriteF(t, c, "new")
 	c.Kill("mds.a", "osd.0", "osd.1")
-	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
+	restoreUnnoticed(t, filepath.Join(c.Dir, "osd.0"), image)
 
 	older, oldest := startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.2")
 	saysEventually(t, c, []string{"2 PGs have gone on with only restarted OSDs, and osd.1 may have"}, "status")
@@ -84,6 +84,39 @@ func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
 	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.1 --yes`"}, 2), "status")
 	c.Must("pg", "revive", "all", "osd.1", "--yes")
 	stopAll(older, oldest, newer)
+	c.Start()
+	c.AwaitClean()
+	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))
+	c.Must("damage", "accept", "--all")
+}
+
+func TestADiskThatTheMonitorsKnowToBeOlderServesNothing(t *testing.T) {
+	c := withOnePG(t)
+	image := t.TempDir() + "/image"
+	c.Stop()
+	sh(t, c.Dir, `cp -a osd.0 "$1"`, image)
+	c.Start()
+	c.AwaitClean()
+	c.Kill("osd.2")
+	rewriteF(t, c, "new")
+	c.Kill("mds.a", "osd.0", "osd.1")
+	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
+
+	const waits = "the disk of osd.0 has forgotten acknowledged writes, which osd.1 may have"
+	for range 2 { // the monitors remember it
+		stop := startDaemon(t, c, "osd.0")
+		saysEventually(t, c, []string{waits, waits, "keep the disk of osd.1, and start it"}, "status")
+		stop()
+	}
+	saysEventually(t, c, []string{"a disk that has lost its latest writes"}, "events")
+
+	var stops []func()
+	for _, name := range []string{"mds.a", "osd.0", "osd.2", "osd.1"} {
+		stops = append(stops, startDaemon(t, c, name))
+	}
+	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.1 --yes`"}, 2), "status")
+	c.Must("pg", "revive", "all", "osd.1", "--yes") // it would leave out a PG to which the rank had written
+	stopAll(stops...)
 	c.Start()
 	c.AwaitClean()
 	awaitRepaired(t, c.Mount()+"/f", contentOfF("new"))

@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/testkit"
+	"github.com/capstan-fs/capstan/osd"
+	"github.com/capstan-fs/capstan/osd/server/store"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // olderHistory is a cluster that runs on an older image of osd.0. Only osd.1, which is down, has the file
@@ -34,11 +38,31 @@ func onOlderHistory(t *testing.T) *olderHistory {
 	c.Unmount(other)
 	rewriteF(t, c, "new")
 	c.Kill("mds.a", "osd.0", "osd.1")
-	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
+	restoreUnnoticed(t, filepath.Join(c.Dir, "osd.0"), image)
 
 	h.start(t, "osd.0", "osd.2", "mds.a")
 	h.awaitF(t, "old")
 	return h
+}
+
+// restoreUnnoticed replaces an OSD's directory with an image, whose log it first fills up to the same length.
+// The monitors then see no difference, as if the lost writes had come in the last second.
+func restoreUnnoticed(t *testing.T, dir, image string) {
+	current, err := store.Open(dir+"/store", store.Options{})
+	must(t, err)
+	end := current.Logged()
+	must(t, current.Close())
+
+	older, err := store.Open(image+"/store", store.Options{})
+	must(t, err)
+	pg, done := older.PGs()[0], make(chan error)
+	for older.Logged() < end {
+		padding := []wire.KV{{Key: "padding", Val: make([]byte, 16<<10)}, {Key: "padding"}}
+		older.Submit(&osd.Txn{PG: pg, Meta: padding}, func(err error) { done <- err })
+		must(t, <-done)
+	}
+	must(t, older.Close())
+	sh(t, "/", `rm -r "$1"; mv "$2" "$1"`, dir, image)
 }
 
 func (h *olderHistory) start(t *testing.T, names ...string) {

@@ -72,6 +72,7 @@ var kinds = map[byte]func() Change{
 	63: func() Change { return &dataPoolRemove{} },
 	64: func() Change { return &beginLeadership{} },
 	65: func() Change { return &osdReadmit{} },
+	66: func() Change { return &recordProgress{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

@@ -58,6 +58,7 @@ func (c *OSDBoot) apply(e *edit) error {
 		Total: c.Total, Used: c.Used, Reweight: crush.One}
 	if known {
 		o.Reweight = old.Reweight
+		o.Older = c.bootsOlder(e.old, old)
 	}
 	m.OSDs[c.ID], m.Crush = o, cm
 	if err := m.Seal().CheckDraft(); err != nil {

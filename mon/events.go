@@ -100,6 +100,8 @@ func (t *transition) osds() {
 			continue
 		case o.Up && o.UUID != was.UUID:
 			t.addOSD(id, eventlog.Warn, "up with a new, empty store at "+o.Addr)
+		case o.Older && !was.Older:
+			t.addOSD(id, eventlog.Warn, "up with a disk that has lost its latest writes at "+o.Addr)
 		case o.Up && !was.Up:
 			t.addOSD(id, eventlog.Info, "up at "+o.Addr)
 		case o.Up && o.Instance != was.Instance:

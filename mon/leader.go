@@ -115,6 +115,7 @@ type Leader struct {
 
 	nextSpread    int64 // decideSpread waits until then
 	nextPlacement int64 // and decidePlacement
+	nextProgress  int64 // and decideProgress
 
 	unixTime int64 // see SetUnixTime
 	identity clustermap.Leadership
@@ -278,6 +279,9 @@ func (l *Leader) message(ev Message) {
 		if l.state.finalized() || l.state.OSD.FenceFloor != 0 {
 			boot.Level = ev.Level
 		}
+		if !l.state.keepsFormer() {
+			boot.Logged = 0 // older monitors could not read it
+		}
 		ask(boot, func(s State, err error) wire.Message {
 			errno, text := errnoOf(err)
 			return &wire.OSDBooted{Errno: errno, Text: text, Epoch: s.OSD.Epoch}
@@ -404,6 +408,7 @@ func (l *Leader) decideSlow() {
 		return
 	}
 	l.decideUsage()
+	l.decideProgress()
 	l.decideRankCount()
 	l.decideSurplus()
 	l.decideSpread()

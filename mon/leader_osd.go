@@ -21,6 +21,9 @@ type osdLife struct {
 	used     uint64
 	gone     uint64 // objects of removed pools that it has
 	rival    rival
+
+	logged   uint64        // see wire.OSDStats
+	loggedBy wire.Instance // the life that has reported it
 }
 
 func (l *Leader) life(id wire.OSDID) *osdLife {
@@ -47,6 +50,9 @@ func (l *Leader) stats(m *wire.OSDStats, from ConnID) {
 	l.judge.Heard(l.now, m.Instance, l.state.OSD.OSDs[m.ID].Addr)
 	o := l.life(m.ID)
 	o.total, o.used, o.gone = m.Total, m.Used, m.Gone
+	if m.Logged != 0 {
+		o.logged, o.loggedBy = m.Logged, m.Instance
+	}
 	for _, s := range m.PGs {
 		if _, ok := l.state.OSD.PGs[s.PG]; ok {
 			l.pgStats[s.PG] = s

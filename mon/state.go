@@ -33,6 +33,7 @@ type State struct {
 	Rates *wire.RateLimits // nil until one is set
 
 	leadership clustermap.Leadership // makes the next epoch of the OSDMap
+	progress   *progressTable        // nil until an OSD reports some
 
 	batch *batchResult // of the last Batch; not part of a snapshot
 }
@@ -106,6 +107,7 @@ type edit struct {
 	rates    *wire.RateLimits
 
 	leadership *clustermap.Leadership
+	progress   *progressTable
 
 	// Within a Batch, old.OSD and osd are the same draft, and base is the map before it.
 	base     *clustermap.OSDMap
@@ -157,6 +159,9 @@ func (e *edit) done() State {
 	if e.osd != nil {
 		e.osd.SetMaker(n.leadership)
 		n.OSD = withoutUnsafe(e.old.OSD, e.osd.Seal(), e.old.finalized())
+	}
+	if e.progress != nil {
+		n.progress = e.progress
 	}
 	if e.servers != nil {
 		n.Servers = e.servers
@@ -270,11 +275,12 @@ type stateRecord struct {
 	Rates *wire.RateLimits `wire:"optional,3"`
 
 	Leadership clustermap.Leadership `wire:"optional,7"`
+	Progress   *progressTable        `wire:"optional,7"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events, Rates: s.Rates, Leadership: s.leadership})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events, Rates: s.Rates, Leadership: s.leadership, Progress: s.progress})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -287,6 +293,7 @@ func DecodeState(b []byte) (s State, err error) {
 	}
 	s.Level, s.Settings, s.Rates = rec.Level, rec.Settings, rec.Rates
 	s.leadership = rec.Leadership
+	s.progress = rec.Progress
 	s.Keys, s.Trash, s.Policy, s.Notes = rec.Keys, rec.Trash, rec.Policy, rec.Notes
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)

@@ -241,3 +241,21 @@ func TestMembersOfARestingPGStoreThatItsLastWriteIsCommitted(t *testing.T) {
 		}
 	}
 }
+
+func TestDisksThatAreKnownToBeOlderServeNoUnconfirmedPG(t *testing.T) {
+	for _, older := range [][]wire.OSDID{{0}, {0, 1}} {
+		w := afterPowerCut(t, 2, 0, 1)
+		w.frozen[2] = true
+		marked := []clustermap.Former{{Member: w.member(2), Since: 2, Had: w.osds[0].pgs[testPG].log.Last()}}
+		m := formerMap(2, marked, []wire.OSDID{0, 1})
+		for _, id := range older {
+			o := m.OSDs[id]
+			o.Older = true
+			m.OSDs[id] = o
+		}
+		w.show(m)
+		if all := len(older) == 2; w.serves() == all || w.osds[0].Query(w.now)[0].Distrusted != all {
+			t.Errorf("with older disks in %v, the primary reports %+v", older, w.osds[0].Query(w.now)[0])
+		}
+	}
+}

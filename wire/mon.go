@@ -133,6 +133,9 @@ type OSDBoot struct {
 	Weight   uint32 // 16.16 fixed point; 0: from Total (1 TiB = 1.0), at least 1/64
 	Total    uint64 // bytes of its store
 	Used     uint64
+
+	// Logged is where the store's write-ahead log ended when it was opened; 0: unknown.
+	Logged uint64 `wire:"optional,7"`
 }
 
 // OSDBooted answers OSDBoot. Errno: EEXIST this uuid is known under another id; EINVAL;
@@ -162,6 +165,9 @@ type OSDStats struct {
 	Used     uint64
 	PGs      []PGStat // of the PGs it is primary of; may be sent less often
 	Gone     uint64   // objects of removed pools that it has yet to delete
+
+	// Logged is the durable end of the store's write-ahead log; 0: unknown.
+	Logged uint64 `wire:"optional,7"`
 }
 
 // PGStat is what a primary says of a PG, for people.

@@ -38,7 +38,7 @@ func (d *Daemon) boot(ctx context.Context) error {
 func (d *Daemon) bootOnce(ctx context.Context) (wait time.Duration, err error) {
 	total, used := d.store.Space()
 	r, err := d.mon.Call(ctx, &wire.OSDBoot{ID: d.cfg.ID, UUID: d.store.UUID(), Instance: d.self.Instance, Addr: d.self.Addr,
-		Host: d.cfg.Host, Rack: d.cfg.Rack, Class: d.cfg.Class, Total: total, Used: used})
+		Host: d.cfg.Host, Rack: d.cfg.Rack, Class: d.cfg.Class, Total: total, Used: used, Logged: d.loggedAtStart})
 	if err != nil {
 		return 0, fmt.Errorf("osd.%d: boot: %w", d.cfg.ID, err)
 	}
@@ -149,10 +149,18 @@ func (d *Daemon) reportFailure(id wire.OSDID) {
 	go d.mon.Send(m)
 }
 
+// logged returns how far the store's log has come, or 0 for a store of tests.
+func (d *Daemon) logged() uint64 {
+	if s, ok := d.store.(*store.Store); ok {
+		return s.Logged()
+	}
+	return 0
+}
+
 // sendStats is the sign of life.
 func (d *Daemon) sendStats() {
 	total, used := d.store.Space()
-	m := &wire.OSDStats{ID: d.cfg.ID, Instance: d.self.Instance, Total: total, Used: used}
+	m := &wire.OSDStats{ID: d.cfg.ID, Instance: d.self.Instance, Total: total, Used: used, Logged: d.logged()}
 	d.mu.Lock()
 	m.Epoch, m.Gone = d.m.Epoch, uint64(d.core.Gone())
 	d.disk.forgotten.Store(d.core.Stats().Forgotten)

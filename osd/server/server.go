@@ -72,6 +72,8 @@ type Daemon struct {
 	srv   *msgr.Server
 	log   zerolog.Logger
 
+	loggedAtStart uint64 // see wire.OSDBoot
+
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -137,6 +139,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 			d.log.Warn().Str("osd_device", o.Device).Str("found", s.Device()).Msg("this OSD's device has another name")
 		}
 	}
+	d.loggedAtStart = d.logged()
 	var nonce [8]byte
 	if _, err := crand.Read(nonce[:]); err != nil {
 		return nil, err

@@ -24,8 +24,22 @@ type outage struct {
 	w     *World
 	older *node
 	image *osd.MemStore
+	// imageStored is the count of the older disk's transactions when its image was taken.
+	imageStored uint64
 	// forked are the PGs whose members all lack committed entries. What they commit is to be given up.
 	forked map[wire.PGID]bool
+}
+
+// reportsProgress reports whether the monitors hear how far the disks have come, so that they notice the older
+// one (R15). The other runs stand for an image of the last second, or for monitors that are older too.
+func (w *World) reportsProgress() bool { return w.opt.Late && w.opt.Seed%3 == 2 }
+
+// progress is the position that the OSD reports to the monitors.
+func (n *node) progress() uint64 {
+	if !n.w.reportsProgress() {
+		return 0
+	}
+	return n.stored + 1
 }
 
 // planOutage draws the disk, and when its image is taken.
@@ -40,6 +54,7 @@ func (w *World) planOutage() {
 			w.after(w.fate.Int64N(w.faultTime-second), func() {
 				o.older = n
 				o.image = n.store.Image()
+				o.imageStored = n.stored
 			})
 		}
 	})
@@ -55,8 +70,12 @@ func (o *outage) play() {
 	if w.err != nil || len(late) == 0 {
 		return
 	}
+	if w.reportsProgress() {
+		w.runFor(w.stats + 2*second)
+	}
 	w.powerCut()
 	w.forget(o.older, o.image)
+	o.older.stored = o.imageStored
 	for _, n := range w.nodes {
 		if !slices.Contains(late, n) {
 			n.start()
@@ -112,7 +131,12 @@ func (o *outage) serveWithout(target wire.PGID) {
 		if left > 0 {
 			c.tid++
 			c.submit(&clientOp{tid: c.tid, first: c.m.Epoch, rec: &record{client: c.num, kind: kWrite, obj: name},
-				ops: []wire.ObjOp{step}, result: func(*wire.OSDReply) { write(left - 1) }})
+				ops: []wire.ObjOp{step}, result: func(*wire.OSDReply) {
+					if w.reportsProgress() {
+						w.fail("R15: pg %v serves from a disk that the monitors know to be older", target)
+					}
+					write(left - 1)
+				}})
 		}
 	}
 	write(forkWrites)

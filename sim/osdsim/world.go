@@ -143,6 +143,7 @@ type node struct {
 	gone      bool               // for ever: the operator has taken it away
 	forgot    bool               // its disk has gone back to an older state (forget.go)
 	writing   bool               // its disk will make something durable (disk.go)
+	stored    uint64             // counts the transactions on its disk
 }
 
 func (w *World) after(d int64, f func()) {
@@ -378,6 +379,7 @@ func (n *node) start() {
 		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes, DirectFromBytes: directBytes,
 		FrameBytes: frameBytes, AnnounceNs: w.announcePeriod(), Logged: w.logged, Committed: n.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
+			n.stored++
 			w.after(0, func() {
 				if n.life == life {
 					n.step(&osd.Event{Kind: osd.EvStored, PG: pg, Seq: seq})
@@ -386,7 +388,7 @@ func (n *node) start() {
 		}}, n.coreStore(), n.clock())
 	w.log("osd.%d starts life %d, uuid %x", n.id, n.life, n.store.UUID())
 	w.res.Lives++
-	inst, uuid := n.inst, n.store.UUID()
+	inst, uuid, loggedAtStart := n.inst, n.store.UUID(), n.progress()
 	n.conn = mon.ConnID(w.nonce)
 	var announce func()
 	announce = func() {
@@ -397,10 +399,10 @@ func (n *node) start() {
 			if n.life != life {
 				return
 			}
-			var m wire.Message = &wire.OSDStats{ID: n.id, Instance: inst, PGs: n.pgStats()}
+			var m wire.Message = &wire.OSDStats{ID: n.id, Instance: inst, PGs: n.pgStats(), Logged: n.progress()}
 			if d := w.mon.M.OSDs[n.id]; d.Instance != inst || !d.Up {
 				m = &wire.OSDBoot{ID: n.id, UUID: uuid, Instance: inst, Host: fmt.Sprintf("host%d", n.id), Weight: n.weight,
-					Class: w.opt.Pool.classOf(n.id)}
+					Class: w.opt.Pool.classOf(n.id), Logged: loggedAtStart}
 			}
 			n.toMon(m)
 			w.sendMap(n)

@@ -50,10 +50,10 @@ func (s *Standing) Activated() {
 	}
 }
 
-// Distrusted reports whether the PG is unconfirmed, and rests on a disk that has forgotten writes in
-// another PG. It has then probably forgotten some in this one too.
+// Distrusted reports whether the PG is unconfirmed, and rests on disks that have forgotten writes. Either
+// the monitors know that (R15), or another PG has shown it.
 func (s *Standing) Distrusted() bool {
-	return s.env.DiskForgot && !s.current && len(s.awaited()) > 0
+	return len(s.awaited()) > 0 && (s.env.Map.AllOlder(s.set.PGConfig) || s.env.DiskForgot && !s.current)
 }
 
 // KeepsShardsBefore returns the first interval whose shards the primary may call garbage. A newer copy

@@ -64,6 +64,14 @@ func (s *Store) commitLoop() {
 	}
 }
 
+// Logged is a number that rises with every commit, also across restarts. It goes back only if the disk
+// loses what it has confirmed. It is never 0.
+func (s *Store) Logged() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return uint64(s.w.Durable()) + 1
+}
+
 func (s *Store) commitLog(b []byte) error {
 	s.logStall.begin()
 	defer s.logStall.end()

@@ -1,0 +1,141 @@
+package mon
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// An OSD cannot tell an ordinary restart from the return of an older disk. So the monitors remember how far
+// each store's log has come, and mark an OSD that boots with less (docs/internals/replication.md, R15).
+
+const (
+	minProgressWait    = second
+	progressWaitPerOSD = second / 100 // keeps the records of a large cluster to a few KiB a second
+)
+
+// storeProgress is a position that a store's write-ahead log has reached.
+type storeProgress struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Store    clustermap.Member
+	Logged   uint64
+}
+
+// progressTable is in no map, since it changes with every write. It is never changed in place.
+type progressTable struct {
+	_msgpack struct{}        `msgpack:",as_array"`
+	Stores   []storeProgress // ordered by ID
+}
+
+func (t *progressTable) all() []storeProgress {
+	if t == nil {
+		return nil
+	}
+	return t.Stores
+}
+
+func compareProgress(p storeProgress, id wire.OSDID) int { return cmp.Compare(p.Store.ID, id) }
+
+// of returns 0 for a store that has reported nothing.
+func (t *progressTable) of(store clustermap.Member) uint64 {
+	if i, found := slices.BinarySearchFunc(t.all(), store.ID, compareProgress); found && t.Stores[i].Store == store {
+		return t.Stores[i].Logged
+	}
+	return 0
+}
+
+// setProgress records a position, and drops the rows of stores that have left the map.
+func (e *edit) setProgress(store clustermap.Member, logged uint64) {
+	if e.progress == nil {
+		gone := func(p storeProgress) bool { return e.old.OSD.StoreGone(p.Store) }
+		e.progress = &progressTable{Stores: slices.DeleteFunc(slices.Clone(e.old.progress.all()), gone)}
+	}
+	row := storeProgress{Store: store, Logged: logged}
+	if i, found := slices.BinarySearchFunc(e.progress.Stores, store.ID, compareProgress); found {
+		e.progress.Stores[i] = row
+	} else {
+		e.progress.Stores = slices.Insert(e.progress.Stores, i, row)
+	}
+}
+
+// bootsOlder reports whether the OSD's disk lacks writes that it has made, or was found to at an earlier boot.
+func (c *OSDBoot) bootsOlder(s State, old clustermap.OSD) bool {
+	if old.UUID != c.UUID {
+		return false
+	}
+	restarted := old.Instance != c.Instance
+	return old.Older || restarted && c.Logged != 0 && c.Logged < s.progress.of(clustermap.Member{ID: c.ID, UUID: c.UUID})
+}
+
+// osdProgress is what one life of an OSD has reported.
+type osdProgress struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Instance wire.Instance
+	ID       wire.OSDID
+	Logged   uint64
+	// Compared ends the mark of an older disk.
+	Compared bool
+}
+
+// recordProgress stores the positions that have changed.
+type recordProgress struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	OSDs     []osdProgress
+}
+
+func (c *recordProgress) String() string { return fmt.Sprintf("progress of %d OSDs", len(c.OSDs)) }
+
+func (c *recordProgress) apply(e *edit) error {
+	for _, p := range c.OSDs {
+		o := e.old.OSD.OSDs[p.ID]
+		if o.Instance != p.Instance {
+			continue // it has restarted since
+		}
+		e.setProgress(clustermap.Member{ID: o.ID, UUID: o.UUID}, p.Logged)
+		if p.Compared && o.Older {
+			o.Older = false
+			e.osdMap().OSDs[o.ID] = o
+		}
+	}
+	return nil
+}
+
+// decideProgress proposes nothing while no OSD writes.
+func (l *Leader) decideProgress() {
+	if l.now < l.nextProgress || !l.state.keepsFormer() {
+		return
+	}
+	m, c := l.state.OSD, &recordProgress{}
+	for _, id := range m.OSDIDs() {
+		o, life := m.OSDs[id], l.osds[id]
+		if life == nil || life.loggedBy != o.Instance {
+			continue
+		}
+		compared := o.Older && l.hasComparedAll(member(m, id))
+		if compared || life.logged != l.state.progress.of(member(m, id)) {
+			c.OSDs = append(c.OSDs, osdProgress{Instance: o.Instance, ID: id, Logged: life.logged, Compared: compared})
+		}
+	}
+	if len(c.OSDs) > 0 {
+		l.decideOnce("progress", c)
+	}
+	l.nextProgress = l.now + max(minProgressWait, int64(len(c.OSDs))*progressWaitPerOSD)
+}
+
+// hasComparedAll reports whether every PG of a member is active, and awaits no newer copy.
+func (l *Leader) hasComparedAll(mb clustermap.Member) bool {
+	m := l.state.OSD
+	for pg, cfg := range m.PGs {
+		if !cfg.Has(mb) {
+			continue
+		}
+		stat := l.pgStats[pg]
+		if stat.Interval != cfg.Interval || stat.State == "reconciling" || len(m.Awaited(cfg)) > 0 {
+			return false
+		}
+	}
+	return true
+}

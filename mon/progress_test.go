@@ -1,0 +1,97 @@
+package mon
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// withProgress returns a cluster whose monitors have heard that the log of osd.0 ends at 100.
+func withProgress(t *testing.T, finalize *Finalize) *stage {
+	g := running(t)
+	g.l.propose(finalize, request{})
+	g.wait = g.l.eff.Propose
+	g.commit()
+	g.reportLogged(100, nil)
+	return g
+}
+
+func (g *stage) reportLogged(logged uint64, pgs []wire.PGStat) {
+	o := g.s.OSD.OSDs[0]
+	g.step(Message{From: 100, Peer: o.Instance, Msg: &wire.OSDStats{Instance: o.Instance, Logged: logged, PGs: pgs}})
+	g.pass(2*minProgressWait, 1, 2)
+}
+
+func (g *stage) restartWith(storeN, life int, logged uint64) clustermap.OSD {
+	g.t.Helper()
+	g.step(Message{From: 100, Msg: &wire.OSDStopping{Instance: g.s.OSD.OSDs[0].Instance}})
+	b := bootOf(0, storeN, life).OSDBoot
+	b.Logged = logged
+	g.step(Message{From: 100, Peer: b.Instance, Tid: 1, Msg: &b})
+	o := g.s.OSD.OSDs[0]
+	if o.Instance != b.Instance {
+		g.t.Fatalf("osd.0 has not booted: %+v", o)
+	}
+	return o
+}
+
+func TestAnOSDThatBootsWithAShorterLogIsOlder(t *testing.T) {
+	for name, c := range map[string]struct {
+		finalize Finalize
+		storeN   int
+		logged   uint64
+		older    bool
+	}{
+		"an image":               {Finalize{Level7: true}, 1, 99, true},
+		"a restart":              {Finalize{Level7: true}, 1, 100, false},
+		"a new disk":             {Finalize{Level7: true}, 2, 1, false},
+		"an OSD of 0.6.0":        {Finalize{Level7: true}, 1, 0, false},
+		"an unfinalized upgrade": {Finalize{Level4: true}, 1, 99, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := withProgress(t, &c.finalize)
+			stored, err := DecodeState(g.s.Encode())
+			if err != nil {
+				t.Fatal(err)
+			}
+			g.s, g.l = stored, NewLeader(Defaults(), g.now, stored, true)
+			if o := g.restartWith(c.storeN, 2, c.logged); o.Older != c.older {
+				t.Errorf("osd.0 is %+v", o)
+			}
+		})
+	}
+}
+
+func TestADiskIsOlderUntilAllItsPGsAreCompared(t *testing.T) {
+	g := withProgress(t, &Finalize{Level7: true})
+	g.restartWith(1, 2, 50)
+	g.reportLogged(200, nil)
+	if !g.restartWith(1, 3, 200).Older {
+		t.Fatal("a second restart ends the mark")
+	}
+	var pgs []wire.PGStat
+	for pg, cfg := range g.s.OSD.PGs {
+		pgs = append(pgs, wire.PGStat{PG: pg, Interval: cfg.Interval, State: "active"})
+	}
+	if g.reportLogged(200, pgs[1:]); !g.s.OSD.OSDs[0].Older {
+		t.Fatal("the mark ends before the last PG is active")
+	}
+	if g.reportLogged(200, pgs); g.s.OSD.OSDs[0].Older {
+		t.Error("the mark lasts")
+	}
+}
+
+func TestProgressCostsNoEpochAndNothingWhileIdle(t *testing.T) {
+	g := withProgress(t, &Finalize{Level7: true})
+	g.pass(Defaults().UsageEvery, 0, 1, 2)
+	epoch := g.s.OSD.Epoch
+	g.log = nil
+	for _, logged := range []uint64{100, 101, 101} {
+		g.reportLogged(logged, nil)
+	}
+	if got := strings.Join(g.log, ", "); got != "progress of 1 OSDs" || g.s.OSD.Epoch != epoch {
+		t.Errorf("the changes are %q, and the epoch has gone from %d to %d", got, epoch, g.s.OSD.Epoch)
+	}
+}
