@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -99,9 +100,16 @@ func TestADiskThatTheMonitorsKnowToBeOlderServesNothing(t *testing.T) {
 	c.AwaitClean()
 	c.Kill("osd.2")
 	rewriteF(t, c, "new")
+	m := c.Mount()
+	sh(t, m, `head -c 8M /dev/urandom >large; sync large`)
+	c.Unmount(m)
+	testkit.Await(t, "the monitor has heard of the writes", func() bool {
+		return regexp.MustCompile(`osd.0 .* 8(\.\d+)? MiB of`).MatchString(c.Must("status"))
+	})
 	c.Kill("mds.a", "osd.0", "osd.1")
 	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
 
+	stops := []func(){startDaemon(t, c, "osd.2")}
 	const waits = "the disk of osd.0 has forgotten acknowledged writes, which osd.1 may have"
 	for range 2 { // the monitors remember it
 		stop := startDaemon(t, c, "osd.0")
@@ -110,9 +118,8 @@ func TestADiskThatTheMonitorsKnowToBeOlderServesNothing(t *testing.T) {
 	}
 	saysEventually(t, c, []string{"a disk that has lost its latest writes"}, "events")
 
-	var stops []func()
-	for _, name := range []string{"mds.a", "osd.0", "osd.2", "osd.1"} {
-		stops = append(stops, startDaemon(t, c, name))
+	for _, name := range []string{"osd.0", "mds.a", "osd.1"} {
+		stops = slices.Insert(stops, 0, startDaemon(t, c, name))
 	}
 	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.1 --yes`"}, 2), "status")
 	c.Must("pg", "revive", "all", "osd.1", "--yes") // it would leave out a PG to which the rank had written
