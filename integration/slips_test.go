@@ -26,9 +26,16 @@ type slip struct {
 func refused(line, says string) slip { return slip{line: line, says: says} }
 func warned(line, says string) slip  { return slip{line: line, says: says, goesOn: true} }
 
-// typed runs a command at a terminal, in place of the row's own.
-func typed(command string) string {
-	return `--help >/dev/null; HISTFILE= script -qec "bash --norc" /dev/null <<<"timeout 60 capstan ` + command + `; exit"`
+// stopped runs a command at a terminal in place of the row's own, and presses Ctrl-C when it is offered.
+func stopped(command string) string {
+	return `--help >/dev/null; rm -f $T/screen; { timeout 60 sh -c "until grep -qs Ctrl-C $T/screen; do sleep 0.1; done"; printf '\3'; } | ` +
+		`script -qefc "exec capstan ` + command + `" $T/screen`
+}
+
+// unmounted runs a copy from $T/site, of whose directories fstab lists one.
+func unmounted(dir, destination string) string {
+	return `--help >/dev/null; mkdir -p $T/site/` + dir + `; echo "/dev/sdz $T/site/` + dir + ` ext4 defaults" >$T/fstab; ` +
+		`LIBMOUNT_FSTAB=$T/fstab capstan copy --delete $T/site ` + destination
 }
 
 const (
@@ -118,19 +125,18 @@ var slips = map[string][]slip{
 		refused("$T/backup . --delete", "backup/ann as the source"),
 		refused("$T/backup/gone $M/scratch --delete", "directories of other owners"),
 		refused("$T/backup/gone $M/scratch", "becomes 2003:0 755"),
-		refused("$(mktemp -dp $T) $M/scratch", "becomes 0:0 700"),
-		refused(typed("copy $T/old job --delete"), "check both paths"),
+		refused(stopped("copy $(mktemp -dp $T) $M/scratch"), "becomes 0:0 700"),
+		refused(stopped("copy $T/old job --delete"), "deletes much of"),
 		warned("$T/old $(mkdir -p $T/reused/a; echo $T/reused) --delete", "deletes much of"),
-		warned(`--help >/dev/null; mkdir -p $T/www/a; script -qec "capstan copy $T/old $T/www --delete; true" /dev/null`, "warning: this copy"),
-		refused(typed("copy $T/old $(install -dm 1777 $T/all/a $T/all; echo $T/all) </dev/null"), "1777 becomes 0:0 755"),
-		refused(typed("copy $T/backup/gone $M/scratch/bob --delete"), "check both paths"),
-		refused("$(mkdir $T/moved; ln -s $M/scratch/{ann,bob} $T/moved; echo $T/moved) $M/scratch --delete", "other owners"),
-		refused(typed("copy $(mkdir $T/like; touch $T/like/f; echo $T/like) $M/scratch/bob"), "replaces the owner"),
-		refused(typed("copy $(mkdir -p $T/part/job; touch $T/part/f; echo $T/part) . --delete"), "this copy empties"),
-		refused("$(mkdir -p $T/site/{ann,bob}; echo $T/site) $M/scratch --delete", "that the source is mounted"),
+		refused(stopped("copy $T/old $(install -dm 1777 $T/all/a $T/all; echo $T/all) </dev/null"), "1777 becomes 0:0 755"),
+		refused(stopped("copy $T/backup/gone $M/scratch/bob --delete"), "nothing was done"),
+		refused(stopped("copy $(mkdir $T/moved; ln -s $M/scratch/{ann,bob} $T/moved; echo $T/moved) $M/scratch --delete"), "deletes much"),
+		refused(stopped("copy $(mkdir $T/like; touch $T/like/f; echo $T/like) $M/scratch/bob"), "replaces the owner"),
+		refused(unmounted("", "$M/scratch"), "not mounted"),
+		refused(unmounted("ann/job", "$M/scratch"), "scratch/ann/job; mount it"),
 		refused("$T/backup/gone $M/volumes", "must belong to root"),
-		refused("$T/backup/ann $M --delete --exclude /volumes --exclude /bob", "directories of other owners"),
-		refused("$T/old $M/scratch --delete", "that the source is mounted"),
+		refused("$T/backup/gone $M --delete --exclude /volumes --exclude /bob", "directories of other owners"),
+		warned("$T/old $(install -do 2005 $T/course/a; echo $T/course) --delete", "deletes much of"),
 		warned("$T/backup/ann/. $M/scratch --delete --dry-run", "removed"),
 		warned("$T/empty $M/scratch --delete --dry-run", "removed"),
 		warned("$M/home $M/own --exclude big", "keeps its own limits"),
@@ -188,6 +194,7 @@ var slips = map[string][]slip{
 		warned("$M/home --bytes 2MiB && capstan quota rm $M/home", "holds 5 MiB, so nobody can write"),
 		warned("$M/home --user 2001 --bytes 100 && capstan quota set $M/home --user 2001 --bytes 1G", "cannot write there"),
 		warned("$M/home --user 2001 --soft-bytes 99M && capstan quota set $M/home --user 2001 --soft-bytes 0", "had these limits"),
+		warned("$M/scratch/bob --bytes 500 && capstan quota rm $M/scratch/bob", "500 means bytes"),
 		refused(". --user 2001", "no limit is given"),
 		refused(". --user 1 --user 2 --bytes 1G", twice),
 		refused(". --user 1 --group 2 --bytes 1G", "one owner"),
@@ -266,7 +273,7 @@ var slips = map[string][]slip{
 	"osd reweight": {refused("0 50", "from 0 to 1"), warned("1 0 && capstan osd reweight 1 1", "too few OSDs")},
 	"osd rm":       {refused("0", "osd drain 0")},
 	"osd wipe":     {refused("f --yes", "not a block device")},
-	"pg give-up":   {refused("all --yes", "no PG is lost"), refused(typed("pg give-up 1.0 0 uuid"), "nothing was done")},
+	"pg give-up":   {refused("all --yes", "no PG is lost"), refused(stopped("pg give-up 1.0 0 uuid"), "nothing was done")},
 	"pg repair":    {refused("9.9", "no PG")},
 	"pg revive":    {refused("all osd.0 --yes", "no PG is lost")},
 	"pool rm":      {refused("other", "--yes"), refused("data --yes", "cannot be removed"), refused("typo --yes", "no pool")},
@@ -321,7 +328,7 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 		mkdir home/.snap/s; capstan quota set home --user 2001 --bytes 1G; capstan quota set new --bytes 1G
 		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other
 		capstan s3 bucket add shown /new; capstan volume adopt adopted /bob; mkdir -p $T/tree/volumes/adopted
-		mkdir -p $T/old $T/backup/{ann,gone} own; chown 2002 scratch/bob; chown 2003 $T/backup/gone; capstan quota set own --default-user --bytes 1G
+		mkdir -p $T/old $T/backup/{ann/job,gone} own; chown 2002 scratch/bob; chown 2003 $T/backup/gone; capstan quota set own --default-user --bytes 1G
 		mkdir -m 700 new/.s3 new/.s3/keys; touch new/.s3/keys/k; capstan sync .`)
 	s.await(`capstan quota report $M/home --all | grep '^2001 .* 5 MiB' && capstan volume info vol | grep '100 B'`)
 	const state = `cd $M; find . -type f ! -name '*.mirror-lock' -printf '%p %s\n' | sort; ls home/.snap; capstan quota export home; capstan pool ls

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
@@ -19,7 +20,8 @@ xattrs and chattr's i and a, and between Capstan or CephFS mounts also quotas an
 to resume, or to copy what has changed. Without --delete, entries of DST that SRC does not have stay.
 Progress and failures go to standard error. It succeeds only if all is copied and durable.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.Source, c.Destination, c.Attended = args[0], args[1], isAttended()
+			c.Source, c.Destination = args[0], args[1]
+			c.Caution = func(harm string) error { return warnAndPause(cmd, harm, "end the source with /.") }
 			for _, file := range lists {
 				patterns, err := exclude.ReadList(file)
 				if err != nil {

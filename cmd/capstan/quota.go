@@ -112,7 +112,10 @@ they are now. Limiting a user or group turns accounting on for DIR.`}
 	return withOwner(cmd, func(dir string, owner wire.Owner) error {
 		if limits == (quotas.Limits{}) {
 			return errors.New("no limit is given: add one such as --bytes 10TiB or --files 2M")
-		} else if owner == wire.Everyone {
+		}
+		warnOfBareSize(cmd, "--bytes", limits[0])
+		warnOfBareSize(cmd, "--soft-bytes", limits[2])
+		if owner == wire.Everyone {
 			return setDirectoryQuota(cmd, dir, limits)
 		}
 		change, err := beginQuotaChange(cmd, dir)

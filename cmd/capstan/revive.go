@@ -92,8 +92,11 @@ which no OSD has an object. Reads of the lost data fail with EIO; see damage ls.
 				list, err := repair.GiveUpAll(cmd.Context(), env, yes)
 				return showRevived(cmd, list, reopenAll(cmd, env, list, err, yes), yes, asJSON)
 			}
-			if !yes && isAttended() {
-				return fmt.Errorf("nothing was done; --yes gives up the data of pg %s for good, even if its disk returns", args[0])
+			if !yes {
+				harm := fmt.Sprintf("this gives up the data of pg %s for good, even if its disk returns", args[0])
+				if err := warnAndPause(cmd, harm, "add --yes"); err != nil {
+					return err
+				}
 			}
 			answer, err := env.MonCommand(cmd.Context(), append([]string{"pg", "give-up"}, args...)...)
 			if err != nil {
@@ -104,7 +107,7 @@ which no OSD has an object. Reads of the lost data fail with EIO; see damage ls.
 		}}
 	f.add(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm; only a script can give up a named PG without it")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm; without it, all only shows what would be lost, and a named PG is given up after a warning")
 	return cmd
 }
 

@@ -42,7 +42,8 @@ type Copy struct {
 	Update     *Update  // needs Delete
 	Pick       *Pick    // excludes Delete, Verify and DryRun
 	Records    RecordsPolicy
-	Attended   bool // a person runs it, who can repeat it after a doubt
+	// Caution, unless nil, is called before a copy that may be a slip. An error stops the copy.
+	Caution func(harm string) error
 	// DryRun, unless nil, receives what would change, and nothing does. It is called like OnFailure.
 	DryRun func(snapdiff.Change)
 	// OnFailure receives each entry that could not be copied or verified, one call at a time. The

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/treewalk"
 )
 
@@ -30,8 +31,8 @@ func (r *roots) checkLevels(c *Copy) error {
 	return nil
 }
 
-// checkLikeness refuses to empty a destination, or to take it from its users, if it has little in common with the
-// source. A source that ends in "/." is taken as it is.
+// checkLikeness looks for a destination that has little in common with the source. Scripts reuse directories for
+// other contents, so most such copies only get a warning. A source that ends in "/." is taken as it is.
 func (r *run) checkLikeness() error {
 	src, dst := r.roots.src, r.roots.dst
 	if r.SourceDir != nil || dst == nil || r.roots.copy != "" {
@@ -43,47 +44,52 @@ func (r *run) checkLikeness() error {
 	if !r.Delete && !r.changesAccess() || strings.HasSuffix(r.Source, "/.") {
 		return nil
 	}
-	extra, common, err := r.sampleDestination()
-	isOthersHome := r.uid == 0 && dst.Uid != 0 && src.Uid != dst.Uid && len(extra)+common > 0
-	if err != nil {
+	if err := r.checkMounted(); err != nil {
 		return err
 	}
-	if len(extra) <= common && !isOthersHome {
-		return r.checkEmptied()
+	extra, common, err := r.sampleDestination()
+	isOthersHome := r.changesOwner() && dst.Uid != 0 && len(extra)+common > 0
+	if err != nil || len(extra) <= common && !isOthersHome {
+		return err
 	}
-	harm := fmt.Sprintf("replaces the owner, mode and ACL of %s: %d:%d %o becomes %d:%d %o",
+	harm := fmt.Sprintf("this copy replaces the owner, mode and ACL of %s: %d:%d %o becomes %d:%d %o",
 		r.Destination, dst.Uid, dst.Gid, dst.Perm(), src.Uid, src.Gid, src.Perm())
 	if r.Delete && len(extra) > 0 {
-		harm = fmt.Sprintf("deletes much of %s, such as %q", r.Destination, slices.Min(extra))
+		harm = fmt.Sprintf("this copy deletes much of %s, such as %q", r.Destination, slices.Min(extra))
 	}
-	if advice := r.suspectSlip(extra, common); advice != "" {
-		return fmt.Errorf("nothing was done, because this copy %s; %s, or write %s/. if you mean that",
-			harm, advice, strings.TrimRight(r.Source, "/"))
+	advice := r.suspectLevel(extra)
+	if r.changesOwner() && advice == "" && dst.Uid == 0 && r.hasOthersDirectory(extra) {
+		advice = "it holds directories of other owners, so check both paths"
 	}
-	r.Warnings = append(r.Warnings, "this copy "+harm)
+	switch {
+	case advice != "" && (r.Delete || r.changesOwner()):
+		return r.refuse(harm + "; " + advice)
+	case r.Caution != nil && r.DryRun == nil:
+		return r.Caution(harm)
+	}
+	r.Warnings = append(r.Warnings, harm)
 	return nil
 }
 
-// checkEmptied doubts a copy that deletes all in a directory at the top because the source's is empty. A mount may be
-// missing, or the paths may be swapped.
-func (r *run) checkEmptied() error {
-	if !r.Delete || r.DryRun != nil {
+func (r *run) refuse(reason string) error {
+	return fmt.Errorf("nothing was done, because %s, or write %s/. if you mean that", reason, strings.TrimRight(r.Source, "/"))
+}
+
+// checkMounted refuses to delete the copy of a file system that is missing from the source.
+func (r *run) checkMounted() error {
+	if !r.Delete {
 		return nil
 	}
-	entries, err := r.firstListing()
-	for _, e := range entries {
-		if !hasDirectory(r.roots.src, e.Name) || !hasDirectory(r.roots.dst, e.Name) || !isEmptyDirectory(r.Source+"/"+e.Name) ||
-			!r.deletesIn(r.exclusions, e.Name, true) {
-			continue
-		}
-		harm := fmt.Sprintf("this copy empties %s, because %s is empty", filepath.Join(r.Destination, e.Name), filepath.Join(r.Source, e.Name))
-		if r.Attended {
-			return fmt.Errorf("nothing was done: %s; check both paths and the mounts, or write %s/. if you mean that",
-				harm, strings.TrimRight(r.Source, "/"))
-		}
-		if r.hasOthersDirectory([]string{e.Name}) {
-			r.Warnings = append(r.Warnings, harm)
-			break
+	top, err := os.Readlink(r.roots.src.ProcPath())
+	if err != nil {
+		return err
+	}
+	points, err := localmount.Unmounted()
+	for _, point := range points {
+		below, err := filepath.Rel(top, point)
+		if err == nil && filepath.IsLocal(below) && isEmptyDirectory(point) && r.deletesIn(r.exclusions, below, true) {
+			return r.refuse(fmt.Sprintf("%s is in fstab but not mounted, so this copy would empty %s; mount it",
+				point, filepath.Join(r.Destination, below)))
 		}
 	}
 	return err
@@ -100,47 +106,27 @@ func (r *run) changesAccess() bool {
 		return has && ours != theirs
 	}
 	losesGroup := src.Gid != dst.Gid && (r.uid == 0 || src.Uid == r.uid)
-	return r.locksOut() || losesGroup || losesACL(accessACL) || losesACL(defaultACL) ||
+	return r.changesOwner() || losesGroup || losesACL(accessACL) || losesACL(defaultACL) ||
 		dst.Perm()&^src.Perm()&forSharing != 0 || src.Perm()&^dst.Perm()&unix.S_IWOTH != 0
 }
 
-// locksOut reports whether the destination gets another user for its owner, or is closed to others.
-func (r *run) locksOut() bool {
-	src, dst := r.roots.src, r.roots.dst
-	return r.uid == 0 && src.Uid != dst.Uid || dst.Perm()&^src.Perm()&unix.S_IXOTH != 0
-}
+func (r *run) changesOwner() bool { return r.uid == 0 && r.roots.src.Uid != r.roots.dst.Uid }
 
 func sameOwner(a, b *unix.Stat_t) bool { return a.Uid == b.Uid && a.Gid == b.Gid }
 
-// suspectSlip returns advice if the copy should not go on. A script may reuse a directory for other contents, so it is
-// stopped only if the names or the owners there suggest that another one was meant.
-func (r *run) suspectSlip(extra []string, common int) string {
+// suspectLevel returns advice if the names suggest that one of the paths lacks its last name.
+func (r *run) suspectLevel(extra []string) string {
 	src, dst := r.roots.src, r.roots.dst
 	srcName, dstName := lastName(r.Source), lastName(r.Destination)
-	isRenamed := srcName != dstName
-	isUnrelated := len(extra) > 10*common || // a few names may be the same by chance
-		isRenamed && (len(extra) > 3*common || !sameOwner(&src.Stat_t, &dst.Stat_t))
+	isOneLevelDown := func(name string) bool { return !r.sourceLacks(dstName + "/" + name) }
 	switch {
-	case r.Delete && r.isMadeForEmptying():
-		return ""
-	case !r.Delete && !r.locksOut(): // too little harm to stop a script
-	case isRenamed && hasDirectory(src, dstName) && !hasDirectory(dst, dstName):
+	case srcName == dstName:
+	case hasDirectory(src, dstName) && !hasDirectory(dst, dstName) && (r.changesOwner() || slices.ContainsFunc(extra, isOneLevelDown)):
 		return "name " + filepath.Join(r.Source, dstName) + " as the source"
-	case isRenamed && hasDirectory(dst, srcName) && r.sourceLacks(srcName):
+	case hasDirectory(dst, srcName) && r.sourceLacks(srcName):
 		return "name " + filepath.Join(r.Destination, srcName) + " as the destination"
-	case isUnrelated && r.hasOthersDirectory(extra):
-		return "it holds directories of other owners, so check both paths and that the source is mounted"
-	}
-	if r.Attended && r.DryRun == nil {
-		return "check both paths"
 	}
 	return ""
-}
-
-// isMadeForEmptying knows the sources with which people empty a tree by rsync. By hand, mktemp also makes mountpoints.
-func (r *run) isMadeForEmptying() bool {
-	name := lastName(r.Source)
-	return (strings.Contains(name, "empty") || strings.HasPrefix(name, "tmp.") && !r.Attended) && isEmptyDirectory(r.Source)
 }
 
 func isEmptyDirectory(path string) bool {

@@ -74,8 +74,8 @@ func (p Printer) Run(ctx context.Context, c *Copy) error {
 	for {
 		select {
 		case <-tick:
-			if !p.Quiet {
-				p.Progress("so far:", Summary{Totals: c.Totals(), DryRun: p.DryRun, Seconds: time.Since(start).Seconds()})
+			if totals := c.Totals(); !p.Quiet && totals != (Totals{}) {
+				p.Progress("so far:", Summary{Totals: totals, DryRun: p.DryRun, Seconds: time.Since(start).Seconds()})
 			}
 		case change := <-changes:
 			if outErr == nil {
