@@ -3,6 +3,7 @@ package author
 import (
 	"fmt"
 	"os"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -228,6 +229,14 @@ func Sessions() (map[uint32][]uint32, error) {
 		members[session] = append(members[session], pid)
 	}
 	return members, err
+}
+
+var shells = strings.Fields("sh ash bash dash zsh ksh ksh93 mksh csh tcsh fish busybox")
+
+// IsShell goes by the executable, because a script gives its shell its own command name.
+func IsShell(pid uint32) bool {
+	program, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+	return err == nil && slices.Contains(shells, path.Base(strings.TrimSuffix(program, " (deleted)")))
 }
 
 // Name returns the command name of a process, or "" if it has ended.

@@ -56,12 +56,12 @@ func (in *Inode) Unreported() error { return in.table.Env.Losses.Unreported(in.I
 
 // displaced returns the loss of a change that was to give the inode's name to another file. A program that uses the
 // library syncs the handle of its own file.
-func (in *Inode) displaced(o *op.Op) error {
+func (in *Inode) displaced(o *op.Op, readOnly bool) error {
 	losses := &in.table.Env.Losses
-	if !losses.AnyUnreported() || !o.Thread || in.Parent() == nil {
+	if !losses.Any() || !o.Thread || in.Parent() == nil {
 		return nil
 	}
-	f := loss.Namesake{Ino: in.Ino, Dir: in.Parent().Ino, Name: in.Location().Name, Born: in.Attr.Btime}
+	f := loss.Namesake{Ino: in.Ino, Dir: in.Parent().Ino, Name: in.Location().Name, Born: in.Attr.Btime, ReadOnly: readOnly}
 	return losses.Displaced(f, o.Intent().By)
 }
 

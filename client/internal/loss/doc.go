@@ -7,12 +7,14 @@
 //	effect                                  ends when                                          file
 //	a new handle's fsync fails, and so      an fsync of that inode has failed, or the file     fsync.go
 //	  does a rename over another file         has been emptied
+//	an older file's fsync fails, since its  that fsync has failed, or the author's session     namesakes.go
+//	  path may have led to a lost file        has ended
 //	a sync fails                            a call has failed for that user, and the           sync.go
 //	                                          author's session has ended
 //	the author destroys no older file       a handle that was writing has told the author,     stops.go
 //	                                          or the author's session has ended
 //
-// Accepting a loss ends all three. Handles that were open at the loss count it in their inode, as Linux's
+// Accepting a loss ends all of them. Handles that were open at the loss count it in their inode, as Linux's
 // errseq does, so each of them reports it once whatever becomes of the record.
 //
 // docs/internals/takeover.md says what each crash does to the ledger. Start at ledger.go.

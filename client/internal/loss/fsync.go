@@ -1,9 +1,7 @@
 package loss
 
 import (
-	"path"
 	"slices"
-	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/wire"
@@ -33,44 +31,11 @@ func (l *Ledger) Unreported(ino wire.Ino, born wire.Time) error {
 	return nil
 }
 
-// A Namesake is a file that an fsync has reached by its name.
-type Namesake struct {
-	Ino, Dir wire.Ino
-	Name     string
-	Born     wire.Time
-}
-
-// Displaced returns the cause if a lost change was to put another file under the name, so that the caller may take
-// the older file for that one. It does so once for each file, until an fsync of the directory has reported the loss.
-func (l *Ledger) Displaced(f Namesake, caller author.Author) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, r := range l.unreported[f.Dir] {
-		isOlder := time.Unix(f.Born.Sec, int64(f.Born.Nsec)).UnixNano() < r.UnixNs
-		if !isOlder || !r.mayHaveNamed(f, caller) || slices.Contains(r.toldNamesakes, f.Ino) {
-			continue
-		}
-		if len(r.toldNamesakes) == maxTold {
-			r.toldNamesakes = r.toldNamesakes[1:]
-		}
-		r.toldNamesakes = append(r.toldNamesakes, f.Ino)
-		return r.failure()
-	}
-	return nil
-}
-
-func (r *record) mayHaveNamed(f Namesake, caller author.Author) bool {
-	switch r.what() {
-	case wire.OpRename.String(): // the record lacks the new name
-		return r.Unreported[1] == f.Dir && r.isOwn(caller)
-	case wire.OpCreate.String(), wire.OpMkdir.String(), wire.OpMknod.String(), wire.OpLink.String(), wire.OpSymlink.String():
-		return path.Base(r.path) == f.Name
-	}
-	return false
-}
-
 // Fsynced records that an fsync of an inode has failed for a caller.
 func (l *Ledger) Fsynced(ino wire.Ino, caller author.Author) {
+	l.mu.Lock()
+	l.namesakes.tell(ino, l.last)
+	l.mu.Unlock()
 	l.endUnreported(ino, func(r *record) bool {
 		// A program in another session of that user may not pass the error on.
 		r.ToldUser = r.ToldUser || !r.Merged && r.author().Resembles(caller)

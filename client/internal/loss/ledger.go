@@ -46,7 +46,6 @@ type record struct {
 
 	// A successor tells these users again.
 	toldUsers, acceptingUsers []uint32
-	toldNamesakes             []wire.Ino // see Ledger.Displaced
 
 	sessionsAtEnd sessions // that were running when the author's session had ended
 	toldSessions  map[uint32]bool
@@ -74,6 +73,7 @@ type Ledger struct {
 	// These follow from the records.
 	unreported map[wire.Ino][]*record
 	merged     []*record
+	namesakes  namesakes
 	stops      *stops // nil: to be collected again
 }
 
@@ -148,6 +148,7 @@ func (l *Ledger) index(r *record) {
 	if r.Merged && r.FailsSyncs {
 		l.merged = append(l.merged, r)
 	}
+	l.namesakes.index(r)
 	l.noteUnreported()
 	if r.Stops {
 		l.stopsChanged()
@@ -158,6 +159,7 @@ func (l *Ledger) index(r *record) {
 func (l *Ledger) reindex() {
 	l.unreported = nil
 	l.merged = nil
+	l.namesakes.latestOfSession = nil
 	for _, r := range l.records {
 		l.index(r)
 	}

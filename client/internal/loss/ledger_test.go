@@ -3,6 +3,7 @@ package loss
 import (
 	"errors"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/internal/testkit"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -34,14 +36,20 @@ func loseData(l *Ledger, ino wire.Ino, by author.Author) {
 // startSession returns a process of user 1 in a session of its own, and the function that ends it.
 func startSession(t *testing.T) (_ author.Author, end func()) {
 	t.Helper()
-	cmd := exec.Command("cat")
+	return startSessionOf(t, "cat")
+}
+
+func startSessionOf(t *testing.T, program string) (_ author.Author, end func()) {
+	t.Helper()
+	cmd := exec.Command(program)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	input, err := cmd.StdinPipe()
 	if err = errors.Join(err, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
 	return author.Author{UID: 1, Thread: uint32(cmd.Process.Pid)}.WithSession(), func() {
-		if err := errors.Join(input.Close(), cmd.Wait()); err != nil {
+		var killed *exec.ExitError
+		if err := errors.Join(input.Close(), cmd.Wait()); err != nil && !errors.As(err, &killed) {
 			t.Fatal(err)
 		}
 	}
@@ -116,6 +124,54 @@ func TestAnFsyncFailsOnceForTheOlderFileUnderALostName(t *testing.T) {
 		if err := l.Displaced(c.file, me); (err != nil) != c.fails {
 			t.Errorf("fsync %d, of %+v: %v", i, c.file, err)
 		}
+	}
+}
+
+func TestEachOlderFileFailsOneFsyncInTheSessionThatHasLostAName(t *testing.T) {
+	const files = 100
+	loser, end := startSession(t)
+	l := newLedger()
+	l.Add(Entry{What: wire.OpMkdir.String(), Path: "/out", Cause: ErrLost, By: []author.Author{loser}, FailsSyncs: true})
+	failures := func(from wire.Ino, caller author.Author, readOnly bool) (n int) {
+		for ino := range wire.Ino(files) {
+			if l.Displaced(Namesake{Ino: from + ino, Dir: 5, Name: "f", ReadOnly: readOnly}, caller) != nil {
+				n++
+			}
+		}
+		return n
+	}
+	got := []int{failures(100, author.Author{UID: 1}, true), failures(100, loser, false), failures(100, loser, true), failures(100, loser, true)}
+	end()
+	l.Sweep()
+	if got = append(got, failures(200, loser, true)); !slices.Equal(got, []int{0, 0, files, 0, 0}) {
+		t.Errorf("another session, a writer, the first round, the second, and a session with that number again: %v", got)
+	}
+}
+
+func TestASessionOfZombiesHasEnded(t *testing.T) {
+	loser, reap := startSession(t)
+	defer reap()
+	l := newLedger()
+	loseData(l, 7, loser)
+	if err := syscall.Kill(int(loser.Thread), syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Await(t, "the end of the stop", func() bool {
+		l.Sweep()
+		return !l.AnyStop()
+	})
+}
+
+func TestAShellThatHasLostItsLockIsStopped(t *testing.T) {
+	for program, stopped := range map[string]bool{"cat": false, "sh": true} {
+		holder, end := startSessionOf(t, program)
+		l := newLedger()
+		n := l.Add(Entry{What: Data, Ino: 7, Cause: ErrLost, By: []author.Author{holder}, FailsSyncs: true})
+		l.Stop(n, 0, &author.Processes{}, func(author.Author) (author.Author, bool) { return holder, true })
+		if got := l.Protects(wire.Time{}, holder); got != stopped {
+			t.Errorf("%s is stopped: %v", program, got)
+		}
+		end()
 	}
 }
 

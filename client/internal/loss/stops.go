@@ -95,7 +95,8 @@ type HolderOf func(author.Author) (holder author.Author, found bool)
 //
 // The holder of a lost lock is spared. It changes nothing until it closes the locked file, which tells it that
 // all its unsynced work is lost, and a database must then be able to recover. The shell that has started the
-// holder is told nothing, and so is stopped. So are the holder's children, since it may be a shell itself.
+// holder is told nothing, and so is stopped. So are the holder's children. A holder that is a shell is stopped too,
+// since shells ignore a failed close.
 func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, holderOf HolderOf) (stopped bool) {
 	l.mu.Lock()
 	records := slices.Clone(l.recordsOf(n))
@@ -115,7 +116,9 @@ func (l *Ledger) Stop(n Number, openFile wire.Ino, p *author.Processes, holderOf
 			if found && holder.Thread == 0 { // it stands for the whole program
 				continue
 			}
-			holderProcess = holder.Thread
+			if !author.IsShell(holder.Thread) {
+				holderProcess = holder.Thread
+			}
 		}
 		process := p.ProcessOf(authors[i]) // which outlives its threads
 		name := author.Name(holderProcess)
@@ -191,8 +194,9 @@ func (l *Ledger) Told(file wire.Ino, opener author.Author) {
 // the opener's command name at that close.
 func (l *Ledger) MayHaveTold(file wire.Ino, opener author.Author, name string) {
 	process := new(author.Processes).ProcessOf(opener).Thread
+	isShell := author.IsShell(process)
 	l.changeStops(file, opener, func(r *record) {
-		if r.Spared == 0 {
+		if r.Spared == 0 && !isShell {
 			r.Spared = process
 			r.SparedAlone = true
 			mountstate.SetText(r.SparedName[:], name)

@@ -173,7 +173,13 @@ func (r *record) awaitsSessionEnd() bool { return (r.FailsSyncs || r.Stops) && !
 // their stops.
 func (l *Ledger) sweep() error {
 	l.mu.Lock()
-	waiting := slices.ContainsFunc(l.records, func(r *record) bool { return r.awaitsSessionEnd() || r.lacksSessions() })
+	awaited := map[uint32]bool{}
+	for _, r := range l.records {
+		if r.awaitsSessionEnd() {
+			awaited[r.By.Session] = true
+		}
+	}
+	waiting := len(awaited) > 0 || slices.ContainsFunc(l.records, (*record).lacksSessions)
 	upTo := l.last
 	l.mu.Unlock()
 	if !waiting {
@@ -182,6 +188,12 @@ func (l *Ledger) sweep() error {
 	members, err := author.Sessions()
 	if err != nil {
 		return fmt.Errorf("tell whether the programs that have lost changes have ended: %w", err)
+	}
+	var p author.Processes
+	for session := range awaited { // a container's first process may never reap its zombies
+		if !slices.ContainsFunc(members[session], func(pid uint32) bool { return p.Runs(author.Author{Thread: pid}) }) {
+			delete(members, session)
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
