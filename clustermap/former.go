@@ -20,6 +20,8 @@ type Former struct {
 	Since uint64
 	// Had is where the PG's log ended at that time.
 	Had wire.Version
+	// Needed says that the disks of all members were older at that time. Such an entry outlasts its store.
+	Needed bool `wire:"optional,7" json:",omitempty"`
 }
 
 // Skipped reports whether the PG has gone on without the entry of a version, because it was written
@@ -56,9 +58,9 @@ func (m *OSDMap) AwaitedDown(c PGConfig) (wire.OSDID, bool) {
 	return wire.NoOSD, false
 }
 
-// AllOlder reports whether the disks of all members of a PG are known to have lost writes.
-func (m *OSDMap) AllOlder(c PGConfig) bool {
-	return !slices.ContainsFunc(c.InSync, func(mb Member) bool { return !m.OSDs[mb.ID].Older })
+// NeedsFormer reports whether the PG must not serve before a former member is compared, or it is revived (R15).
+func (c PGConfig) NeedsFormer() bool {
+	return slices.ContainsFunc(c.Former, func(f Former) bool { return f.Needed })
 }
 
 // AwaitingPGs counts, for each OSD, the PGs that await it.

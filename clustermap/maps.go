@@ -73,7 +73,7 @@ type OSD struct {
 	RefusedAt    wire.Epoch `wire:"optional,7" json:",omitempty"`
 	RefusedUnder uint64     `wire:"optional,7" json:",omitempty"`
 
-	// Older says that its disk has lost writes, and that some of its PGs have not been compared since.
+	// Older says that its disk has lost writes, and that some of its PGs have not been active since.
 	Older bool `wire:"optional,7" json:",omitempty"`
 }
 

@@ -21,7 +21,7 @@ func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inS
 	undersized := len(inSync) < m.Pools[pg.Pool].Size
 	var next []clustermap.Former
 	for _, f := range all {
-		if !slices.Contains(inSync, f.Member) && !m.StoreGone(f.Member) && (undersized || f.Since != 0) {
+		if !slices.Contains(inSync, f.Member) && (f.Needed || !m.StoreGone(f.Member) && (undersized || f.Since != 0)) {
 			next = append(next, f)
 		}
 	}
@@ -55,14 +55,21 @@ func (c *PGCAS) applyToFormer(e *edit, cfg clustermap.PGConfig, byPrimary bool) 
 	if len(c.AddLearners)+len(c.DropLearners)+len(c.AddMembers)+len(c.DropMembers) > 0 {
 		return refuse(EINVAL, "pg %v: osd.%d asks to change present and former members at once", c.PG, c.From)
 	}
+	m := e.old.OSD
+	allOlder := !slices.ContainsFunc(cfg.InSync, func(mb clustermap.Member) bool { return !m.OSDs[mb.ID].Older })
 	var former []clustermap.Former
 	for _, f := range cfg.Former {
 		if c.Alone != nil && !f.Covers(*c.Alone) {
 			f.Since = cfg.Interval + 1
 			f.Had = *c.Alone
+			f.Needed = f.Needed || allOlder
 		}
 		if !slices.Contains(c.Compared, f.Member) {
 			former = append(former, f)
+		} else if !m.OSDs[f.Member.ID].Older { // it has all that those have who left before it
+			for i := range former {
+				former[i].Needed = false
+			}
 		}
 	}
 	if slices.Equal(former, cfg.Former) {

@@ -125,15 +125,15 @@ func (l *Leader) decideProgress() {
 	l.nextProgress = l.now + max(minProgressWait, int64(len(c.OSDs))*progressWaitPerOSD)
 }
 
-// hasComparedAll reports whether every PG of a member is active, and awaits no newer copy.
+// hasComparedAll reports whether every PG of a member is active. Each has then met another copy, or marked its
+// former members as needed. Where it is a former member itself, its copy must not answer for others.
 func (l *Leader) hasComparedAll(mb clustermap.Member) bool {
 	m := l.state.OSD
+	isFormer := func(f clustermap.Former) bool { return f.Member == mb }
 	for pg, cfg := range m.PGs {
-		if !cfg.Has(mb) {
-			continue
-		}
 		stat := l.pgStats[pg]
-		if stat.Interval != cfg.Interval || stat.State == "reconciling" || len(m.Awaited(cfg)) > 0 {
+		isInactive := stat.Interval != cfg.Interval || stat.State == "reconciling"
+		if cfg.Has(mb) && isInactive || slices.ContainsFunc(cfg.Former, isFormer) {
 			return false
 		}
 	}

@@ -95,3 +95,39 @@ func TestProgressCostsNoEpochAndNothingWhileIdle(t *testing.T) {
 		t.Errorf("the changes are %q, and the epoch has gone from %d to %d", got, epoch, g.s.OSD.Epoch)
 	}
 }
+
+// olderAndAlone returns a PG whose last member has come back with an older disk. osd.1 and then osd.2 have left it.
+func olderAndAlone(t *testing.T) *world {
+	w := lastMember(t, &Finalize{Level7: true})
+	w.do(&recordProgress{OSDs: []osdProgress{{Instance: w.s.OSD.OSDs[0].Instance, Logged: 100}}})
+	boot := bootOf(0, 1, 2)
+	boot.Logged = 50
+	w.do(boot)
+	w.do(w.markAlone(wire.Version{Interval: 1, N: 7}))
+	return w
+}
+
+func TestAnOlderDiskNeedsTheMemberThatLeftLast(t *testing.T) {
+	for compared, stillNeeds := range map[int]bool{1: true, 2: false} {
+		w := olderAndAlone(t)
+		w.do(w.cas(0, func(c *wire.PGCAS) { c.Compared = []wire.Member{mb(compared, 1)} }))
+		if w.cfg().NeedsFormer() != stillNeeds {
+			t.Errorf("after a comparison with osd.%d: %+v", compared, w.cfg())
+		}
+	}
+}
+
+func TestAnOlderDiskNeedsARevivalOnceTheOtherCopiesAreGone(t *testing.T) {
+	w := olderAndAlone(t)
+	w.do(bootOf(1, 2, 2))
+	w.do(bootOf(2, 2, 2))
+	w.do(bootOf(0, 1, 3))
+	w.wantAwaited()
+	if !w.cfg().NeedsFormer() {
+		t.Fatalf("the PG goes on in silence: %+v", w.cfg())
+	}
+	w.do(&PGRevive{PG: pg0, Interval: w.cfg().Interval, Heir: mb(0, 1), Salvaged: true})
+	if w.cfg().NeedsFormer() {
+		t.Errorf("after the revival: %+v", w.cfg())
+	}
+}

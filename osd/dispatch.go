@@ -65,7 +65,7 @@ func (p *pg) fromReplica(from wire.OSDID, ev *Event) {
 
 // onLearnReq starts a learner, unless that could overwrite the best copy of something.
 func (p *pg) onLearnReq(from wire.OSDID, inst wire.Instance, m *wire.LearnReq) {
-	shown := reconcile.Copy{On: from, Committed: m.Committed, Whole: m.Sound}
+	shown := reconcile.Copy{On: from, Committed: m.Committed, Last: m.Last, Whole: m.Sound}
 	if !p.standing.MayFill(shown) || p.repairs.AskLearner(from) || !p.source.OnLearnReq(inst, m) {
 		return
 	}

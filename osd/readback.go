@@ -26,7 +26,7 @@ func (o *OSD) onPing(from wire.OSDID, m *wire.OSDPing) {
 }
 
 func (p *pg) answerStray(from wire.OSDID, q *wire.StrayQuery) {
-	shown := reconcile.Copy{On: from, Committed: q.Committed, Whole: !q.Partial}
+	shown := reconcile.Copy{On: from, Committed: q.Committed, Last: q.Last, Whole: !q.Partial}
 	if p.o.env.Map.Awaits(p.set.PGConfig, from) { // it keeps its copy without an answer
 		p.standing.Compare(shown)
 		return

@@ -242,20 +242,19 @@ func TestMembersOfARestingPGStoreThatItsLastWriteIsCommitted(t *testing.T) {
 	}
 }
 
-func TestDisksThatAreKnownToBeOlderServeNoUnconfirmedPG(t *testing.T) {
-	for _, older := range [][]wire.OSDID{{0}, {0, 1}} {
-		w := afterPowerCut(t, 2, 0, 1)
+func TestAPGThatNeedsAFormerMemberWaitsAndTakesItsLastEntryForNewer(t *testing.T) {
+	for _, needed := range []bool{false, true} {
+		w := afterPowerCut(t, 1, 0, 1) // osd.2 does not know that its one further entry is committed
 		w.frozen[2] = true
-		marked := []clustermap.Former{{Member: w.member(2), Since: 2, Had: w.osds[0].pgs[testPG].log.Last()}}
-		m := formerMap(2, marked, []wire.OSDID{0, 1})
-		for _, id := range older {
-			o := m.OSDs[id]
-			o.Older = true
-			m.OSDs[id] = o
+		marked := []clustermap.Former{{Member: w.member(2), Since: 2, Had: w.osds[0].pgs[testPG].log.Last(), Needed: needed}}
+		w.show(formerMap(2, marked, []wire.OSDID{0, 1}))
+		if w.serves() == needed {
+			t.Errorf("needed %v, and the primary reports %+v", needed, w.osds[0].Query(w.now)[0])
 		}
-		w.show(m)
-		if all := len(older) == 2; w.serves() == all || w.osds[0].Query(w.now)[0].Distrusted != all {
-			t.Errorf("with older disks in %v, the primary reports %+v", older, w.osds[0].Query(w.now)[0])
+		w.frozen[2] = false
+		w.show(formerMap(3, marked, []wire.OSDID{0, 1}, 2))
+		if s := w.osds[0].Query(w.now)[0]; slices.Contains(s.NewerOn, 2) != needed {
+			t.Errorf("needed %v, and after the return the primary reports %+v", needed, s)
 		}
 	}
 }

@@ -676,6 +676,8 @@ type StrayQuery struct {
 	Committed Version // of that copy's log
 	// Partial says that the copy is not whole.
 	Partial bool `wire:"optional,7"`
+	// Last is the end of its log.
+	Last Version `wire:"optional,7"`
 }
 
 // StrayAnswer answers StrayQuery.

@@ -43,7 +43,7 @@ func (r *Release) NewInterval() {
 func (r *Release) Ask(whole bool) {
 	if r.env.Now >= r.askAt && r.set.Primary != wire.NoOSD {
 		r.askAt = r.env.Now + askEveryNs
-		r.send(&wire.StrayQuery{PG: r.set.PG, Interval: r.set.Interval, Committed: r.log.Committed(), Partial: !whole})
+		r.send(&wire.StrayQuery{PG: r.set.PG, Interval: r.set.Interval, Committed: r.log.Committed(), Partial: !whole, Last: r.log.Last()})
 	}
 }
 

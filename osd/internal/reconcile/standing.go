@@ -37,6 +37,7 @@ type Standing struct {
 type Copy struct {
 	On        wire.OSDID
 	Committed wire.Version
+	Last      wire.Version
 	Whole     bool
 }
 
@@ -158,6 +159,9 @@ func (s *Standing) Explain() string {
 	}
 	if newer := s.NewerOn(); len(newer) > 0 {
 		return fmt.Sprintf("the operator: osd.%d has acknowledged writes that osd.%d lacks", newer[0], s.env.ID)
+	}
+	if len(s.awaited()) == 0 {
+		return fmt.Sprintf("the operator: the disk of osd.%d has forgotten writes, and the other copies are gone", s.env.ID)
 	}
 	return fmt.Sprintf("the copies of former members: the disk of osd.%d has forgotten writes", s.env.ID)
 }

@@ -53,7 +53,7 @@ func (s *Standing) Activated() {
 // Distrusted reports whether the PG is unconfirmed, and rests on disks that have forgotten writes. Either
 // the monitors know that (R15), or another PG has shown it.
 func (s *Standing) Distrusted() bool {
-	return len(s.awaited()) > 0 && (s.env.Map.AllOlder(s.set.PGConfig) || s.env.DiskForgot && !s.current)
+	return s.set.NeedsFormer() || s.env.DiskForgot && !s.current && len(s.awaited()) > 0
 }
 
 // KeepsShardsBefore returns the first interval whose shards the primary may call garbage. A newer copy
@@ -69,12 +69,13 @@ func (s *Standing) KeepsShardsBefore() (interval uint64) {
 }
 
 // skipped reports whether the PG went on without an entry that an OSD knows to be committed. Unlike the
-// log, the mark still shows that after any number of writes.
+// log, the mark still shows that after any number of writes. Against a disk that is known to be older, every entry
+// counts, because the last ones before a power cut may have been acknowledged.
 func (s *Standing) skipped(c Copy) bool {
 	if s.env.Map.HadLoss(s.set.PG) && !s.env.Map.Awaits(s.set.PGConfig, c.On) {
 		return false // its copy may be the one that the operator has rejected
 	}
-	return slices.ContainsFunc(s.awaited(), func(f clustermap.Former) bool { return f.Skipped(c.Committed) })
+	return slices.ContainsFunc(s.awaited(), func(f clustermap.Former) bool { return f.Skipped(c.Committed) || f.Needed && f.Skipped(c.Last) })
 }
 
 // confirmWith proposes to stop waiting for an OSD whose copy is not newer. That says nothing about the other

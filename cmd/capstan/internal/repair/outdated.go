@@ -86,6 +86,9 @@ func (c *PGCopies) outdatedLoss(x PGCopy) string {
 func (c *PGCopies) outdatedSkipReason(m *clustermap.OSDMap, osd wire.OSDID) string {
 	cfg := m.PGs[c.id]
 	awaited := m.Awaited(cfg)
+	if len(awaited) == 0 && cfg.NeedsFormer() && cfg.Primary == osd { // the newer copies are gone
+		return ""
+	}
 	i := slices.IndexFunc(awaited, func(f clustermap.Former) bool { return f.Member.ID == osd })
 	unwritten := func(x PGCopy) bool { return x.Role == "primary" && i >= 0 && x.last == awaited[i].Had }
 	// A disk from before the PG's first write has no copy of it.

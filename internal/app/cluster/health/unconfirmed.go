@@ -80,7 +80,13 @@ func (s *Status) addStanding(pg string, cfg clustermap.PGConfig, r standing) {
 		s.warnFirst(warn("PG_OUTDATED", subject, chooseAmongCopies(om, pg, cfg, r.NewerOn[0]),
 			"pg %s: osd.%d has forgotten acknowledged writes, which osd.%d still has", pg, cfg.Primary, id))
 	}
-	if awaited := om.Awaited(cfg); r.Distrusted && len(r.NewerOn) == 0 && len(awaited) > 0 {
+	switch awaited := om.Awaited(cfg); {
+	case !r.Distrusted || len(r.NewerOn) > 0:
+	case len(awaited) == 0 && cfg.NeedsFormer():
+		do := fmt.Sprintf("`capstan pg revive all osd.%d --yes` goes on with the older copy, and lists the files to check", cfg.Primary)
+		s.warnFirst(warn("PG_OUTDATED", subject, do,
+			"pg %s: the disk of osd.%d has forgotten acknowledged writes, and the OSDs that may have had them are gone", pg, cfg.Primary))
+	case len(awaited) > 0:
 		id := awaited[len(awaited)-1].Member.ID
 		s.warnFirst(warn("PG_OUTDATED", subject, endOfWait(id),
 			"pg %s: the disk of osd.%d has forgotten acknowledged writes, which osd.%d may have", pg, cfg.Primary, id))
