@@ -91,7 +91,9 @@ func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
 	c.Must("damage", "accept", "--all")
 }
 
-func TestADiskThatTheMonitorsKnowToBeOlderServesNothing(t *testing.T) {
+// withNoticedImage returns a cluster in which only the monitor runs. The disk of osd.0 has gone back, and only osd.1
+// has the new content of "f".
+func withNoticedImage(t *testing.T) *harness.Cluster {
 	c := withOnePG(t)
 	image := t.TempDir() + "/image"
 	c.Stop()
@@ -108,7 +110,26 @@ func TestADiskThatTheMonitorsKnowToBeOlderServesNothing(t *testing.T) {
 	})
 	c.Kill("mds.a", "osd.0", "osd.1")
 	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
+	return c
+}
 
+func TestAnOlderDiskWhoseNewerCopyIsDeadIsRevived(t *testing.T) {
+	c := withNoticedImage(t)
+	sh(t, c.Dir, `rm -r osd.2/store`)
+	stops := []func(){startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.2")}
+	saysEventually(t, c, slices.Repeat([]string{"`capstan osd rm 1 --force` ends the wait"}, 3), "status")
+	c.Must("osd", "rm", "1", "--force")
+	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.0 --yes`"}, 2), "status")
+	c.Must("pg", "revive", "all", "osd.0", "--yes")
+	stopAll(stops...)
+	c.Start()
+	saysEventually(t, c, []string{"/f: older-copy"}, "damage", "ls")
+	c.Must("damage", "accept", "--all")
+	sh(t, c.Mount(), `grep -q old f`)
+}
+
+func TestADiskThatTheMonitorsKnowToBeOlderServesNothing(t *testing.T) {
+	c := withNoticedImage(t)
 	stops := []func(){startDaemon(t, c, "osd.2")}
 	const waits = "the disk of osd.0 has forgotten acknowledged writes, which osd.1 may have"
 	for range 2 { // the monitors remember it

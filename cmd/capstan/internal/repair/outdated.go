@@ -82,11 +82,17 @@ func (c *PGCopies) outdatedLoss(x PGCopy) string {
 	return loss
 }
 
+// isLastResort reports whether an OSD leads a PG with an older disk, and all that may have had a newer copy are gone.
+func isLastResort(m *clustermap.OSDMap, pg wire.PGID, osd wire.OSDID) bool {
+	cfg := m.PGs[pg]
+	return osd != wire.NoOSD && cfg.Primary == osd && cfg.NeedsFormer() && len(m.Awaited(cfg)) == 0
+}
+
 // outdatedSkipReason says why an outdated PG might lose writes with the OSD's copy, or returns "".
 func (c *PGCopies) outdatedSkipReason(m *clustermap.OSDMap, osd wire.OSDID) string {
 	cfg := m.PGs[c.id]
 	awaited := m.Awaited(cfg)
-	if len(awaited) == 0 && cfg.NeedsFormer() && cfg.Primary == osd { // the newer copies are gone
+	if isLastResort(m, c.id, osd) {
 		return ""
 	}
 	i := slices.IndexFunc(awaited, func(f clustermap.Former) bool { return f.Member.ID == osd })

@@ -112,7 +112,7 @@ func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.I
 		case err != nil:
 			c.Silent = append(c.Silent, fmt.Sprintf("osd.%d does not answer: %v", o, err))
 			c.noteSilence(om, o)
-		case a.Have || a.Role == "primary" && !a.Whole:
+		case a.Have || a.Role == "primary" && !a.Whole || isLastResort(om, id, o):
 			c.Lost = c.Lost || len(cfg.InSync) == 1 && a.Role == "primary" && !a.Whole
 			c.Copies = append(c.Copies, PGCopy{OSD: o, Role: a.Role, Whole: a.Whole, Last: a.Last.String(), Committed: a.Committed.String(), Objects: a.Objects, last: a.Last})
 		}
@@ -293,7 +293,8 @@ func continueLost(ctx context.Context, e *connect.Env, apply bool, newerOn wire.
 	for _, id := range om.PGIDs() {
 		hasMember := slices.ContainsFunc(om.PGs[id].InSync, func(mb clustermap.Member) bool { return !om.StoreGone(mb) })
 		report := reports[id.String()]
-		if hasMember && !report.Salvaged && !slices.Contains(report.NewerOn, newerOn) {
+		isBest := slices.Contains(report.NewerOn, newerOn) || isLastResort(om, id, newerOn)
+		if hasMember && !report.Salvaged && !isBest {
 			continue
 		}
 		c, err := findCopies(ctx, e, m, self, id.String(), report)
