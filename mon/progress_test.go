@@ -75,10 +75,12 @@ func TestADiskIsOlderUntilAllItsPGsAreCompared(t *testing.T) {
 	for pg, cfg := range g.s.OSD.PGs {
 		pgs = append(pgs, wire.PGStat{PG: pg, Interval: cfg.Interval, State: "active"})
 	}
-	if g.reportLogged(200, pgs[1:]); !g.s.OSD.OSDs[0].Older {
+	g.reportLogged(200, pgs[1:])
+	if !g.s.OSD.OSDs[0].Older {
 		t.Fatal("the mark ends before the last PG is active")
 	}
-	if g.reportLogged(200, pgs); g.s.OSD.OSDs[0].Older {
+	g.reportLogged(200, pgs)
+	if g.s.OSD.OSDs[0].Older {
 		t.Error("the mark lasts")
 	}
 }
