@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
@@ -132,6 +133,7 @@ var slips = map[string][]slip{
 		refused(stopped("copy $T/backup/gone $M/scratch/bob --delete"), "nothing was done"),
 		refused(stopped("copy $(mkdir $T/moved; ln -s $M/scratch/{ann,bob} $T/moved; echo $T/moved) $M/scratch --delete"), "deletes much"),
 		refused(stopped("copy $(mkdir $T/like; touch $T/like/f; echo $T/like) $M/scratch/bob"), "replaces the owner"),
+		refused(stopped("copy $(install -do 2002 $T/new/{ann,bob}; echo $T/new) $M/scratch --delete"), "deletes much"),
 		refused(unmounted("", "$M/scratch"), "not mounted"),
 		refused(unmounted("ann/job", "$M/scratch"), "scratch/ann/job; mount it"),
 		refused("$T/backup/gone $M/volumes", "must belong to root"),
@@ -148,6 +150,7 @@ var slips = map[string][]slip{
 		refused(". $M/.s3 --overwrite", "own records"),
 		refused(". $M/new --keep 30 --keep 2", twice),
 		refused(". $M/home --every 5m --overwrite", "leave out"),
+		warned("$(mkdir -p $M/{A/d,B}; echo $M/A $M/B) && rmdir $M/B/d && capstan mirror $M/B $M/A --overwrite && ls $M/A/.snap/*/d", ""),
 		refused("--job $T/missing", "there is no"),
 		warned("$(mktemp -dp $M/new) $(mkdir $M/copy; echo $M/copy) --keep 9 && capstan mirror $M/new/tmp* $M/copy --keep 1", "has kept 9 rounds"),
 	},
@@ -167,6 +170,7 @@ var slips = map[string][]slip{
 		refused(".", "confirm with --yes"),
 		refused("--direct . --yes", fromTheRoot),
 		refused("$M/link/../bob --yes", "symbolic link"),
+		refused(stopped("snap rmtree $M/scratch/ --yes"), "several users"),
 		refused("/var --yes", "Capstan mount"),
 		refused("$M/new/.s3/keys --yes", "own records"),
 	},
@@ -391,6 +395,7 @@ func newSlipShell(t *testing.T, c *harness.Cluster) slipShell {
 
 func (s slipShell) run(script string) (string, error) {
 	cmd := exec.CommandContext(s.t.Context(), "bash", "-euc", script)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // without the terminal of whoever runs the test
 	cmd.Env = s.env
 	out, err := cmd.CombinedOutput()
 	return string(out), err

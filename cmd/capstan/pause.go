@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"github.com/capstan-fs/capstan/cmd/capstan/internal/top"
 )
 
 const timeToStop = 10 * time.Second
@@ -16,7 +14,8 @@ const timeToStop = 10 * time.Second
 // It asks nothing, since a script may run at a terminal too.
 func warnAndPause(cmd *cobra.Command, harm, toSkip string) error {
 	warnf(cmd, "%s", harm)
-	if !top.IsTerminal(os.Stderr) {
+	terminal, noTerminal := os.Open("/dev/tty") // the output may go through tee
+	if noTerminal != nil || terminal.Close() != nil {
 		return nil
 	}
 	cmd.PrintErrf("going on in %v; press Ctrl-C to stop, or %s to skip this wait\n", timeToStop, toSkip)

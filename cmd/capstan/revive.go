@@ -107,7 +107,7 @@ which no OSD has an object. Reads of the lost data fail with EIO; see damage ls.
 		}}
 	f.add(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm; without it, all only shows what would be lost, and a named PG is given up after a warning")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm; without it, all only shows what would be lost")
 	return cmd
 }
 

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/accounts"
@@ -167,6 +169,12 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 		if !*yes {
 			return snapsync.Removed{}, describeLoss(ctx, args[0])
 		}
+		if strings.HasSuffix(args[0], "/") && holdsSeveralOwners(args[0]) { // as after /home/$UNSET
+			harm := fmt.Sprintf("this deletes the directories of several users in %s", args[0])
+			if err := warnAndPause(cmd, harm, "leave out the last slash"); err != nil {
+				return snapsync.Removed{}, err
+			}
+		}
 		volume := volumeAt(args[0])
 		r, err := copier.RemoveTree(ctx, args[0])
 		if volume != "" && r != (snapsync.Removed{}) {
@@ -175,6 +183,23 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 		}
 		return r, partly(err, r != snapsync.Removed{})
 	})
+}
+
+// holdsSeveralOwners looks at the first entries of a directory. The removal reports what cannot be read.
+func holdsSeveralOwners(path string) bool {
+	const sample = 100
+	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return false
+	}
+	entries, _ := dir.Readdir(sample)
+	owners := map[uint32]bool{}
+	for _, e := range entries {
+		if st, ok := e.Sys().(*syscall.Stat_t); ok && e.IsDir() {
+			owners[st.Uid] = true
+		}
+	}
+	return dir.Close() == nil && len(owners) > 1
 }
 
 func describeLoss(ctx context.Context, dir string) error {

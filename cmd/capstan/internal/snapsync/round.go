@@ -55,6 +55,13 @@ func (r *round) run() (err error) {
 	} else if err := r.returnTo(c, sources, targets); err != nil {
 		return err
 	}
+	if refusal != nil && r.status.UndoneIn == "" && c.reversed { // the paths may be swapped, and the round deletes the common snapshot
+		saved, err := r.target.take(stamped(undonePrefix(targets, c.target, true)))
+		if err != nil {
+			return err
+		}
+		r.status.UndoneIn = saved.Path
+	}
 	next, err := r.takeNext()
 	if err == nil && r.Snapshots {
 		err = r.carrySnapshots(next)

@@ -86,13 +86,32 @@ func (r *run) checkMounted() error {
 	}
 	points, err := localmount.Unmounted()
 	for _, point := range points {
-		below, err := filepath.Rel(top, point)
-		if err == nil && filepath.IsLocal(below) && isEmptyDirectory(point) && r.deletesIn(r.exclusions, below, true) {
+		below, isInSource := strings.CutPrefix(point+"/", strings.TrimSuffix(top, "/")+"/")
+		if !isInSource {
+			below = ""
+		}
+		if (isInSource || strings.HasPrefix(top, point+"/")) && r.deletesMostIn(below) {
 			return r.refuse(fmt.Sprintf("%s is in fstab but not mounted, so this copy would empty %s; mount it",
 				point, filepath.Join(r.Destination, below)))
 		}
 	}
 	return err
+}
+
+// deletesMostIn reports whether a directory of the source would replace most entries of its counterpart. The prefix
+// is empty, or ends in a slash.
+func (r *run) deletesMostIn(prefix string) bool {
+	if info, err := os.Lstat(r.Source + "/" + strings.TrimSuffix(prefix, "/")); err != nil || !info.IsDir() {
+		return false
+	}
+	entries, _ := os.ReadDir(r.Destination + "/" + prefix) // the copy reports a failure, and deletes nothing there
+	deleted := 0
+	for _, e := range entries {
+		if r.sourceLacks(prefix+e.Name()) && !r.exclusions.Covers(prefix+e.Name(), e.IsDir()) {
+			deleted++
+		}
+	}
+	return 2*deleted > len(entries)
 }
 
 // changesAccess reports whether users may lose rights when the destination gets the attributes of the source, or
@@ -189,7 +208,7 @@ func (r *run) firstListing() ([]treewalk.Entry, error) {
 }
 
 // isHollowedOut reports whether a directory of the destination would lose its contents because the source has only a
-// stand-in for it: a link that a move has left, or an empty directory of root, as a bare mountpoint is.
+// stand-in for it: a link that a move has left, or an empty directory, as a bare mountpoint is.
 func (r *run) isHollowedOut(name string) bool {
 	st, err := r.roots.src.StatEntry(name)
 	if err != nil || !hasDirectory(r.roots.dst, name) {
@@ -198,7 +217,7 @@ func (r *run) isHollowedOut(name string) bool {
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
 		return !r.exclusions.Covers(name, true)
 	}
-	return st.Uid == 0 && isEmptyDirectory(r.Source+"/"+name) && r.deletesIn(r.exclusions, name, true)
+	return isEmptyDirectory(r.Source+"/"+name) && r.deletesIn(r.exclusions, name, true)
 }
 
 func hasDirectory(parent *node, name string) bool {

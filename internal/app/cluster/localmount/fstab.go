@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// Unmounted lists the mountpoints of fstab on which nothing is mounted.
+// Unmounted lists the mountpoints of fstab on which nothing is mounted. It looks at none of them, since that could
+// hang. So the list includes those whose path has a symbolic link.
 func Unmounted() (points []string, _ error) {
 	fstab, err := os.ReadFile(cmp.Or(os.Getenv("LIBMOUNT_FSTAB"), "/etc/fstab")) // the variable of mount(8)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
@@ -19,8 +20,8 @@ func Unmounted() (points []string, _ error) {
 		return nil, err
 	}
 	mounted, err := List()
-	isMounted := func(point string) bool {
-		return slices.ContainsFunc(mounted, func(m Info) bool { return m.Point == point })
+	if err != nil {
+		return nil, err
 	}
 	for line := range strings.Lines(string(fstab)) {
 		fields := strings.Fields(line)
@@ -28,12 +29,9 @@ func Unmounted() (points []string, _ error) {
 			continue
 		}
 		point := filepath.Clean(unescape(fields[1]))
-		if isMounted(point) { // a look at its directory could hang
-			continue
-		}
-		if target, err := filepath.EvalSymlinks(point); err == nil && !isMounted(target) {
-			points = append(points, target)
+		if point != "/" && !slices.ContainsFunc(mounted, func(m Info) bool { return m.Point == point }) { // a chroot may not list its root
+			points = append(points, point)
 		}
 	}
-	return points, err
+	return points, nil
 }
