@@ -165,12 +165,14 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 	line := func(b *strings.Builder, r snapsync.Removed) {
 		printable.Writef(b, "removed %d files, %d directories, %d snapshots and %d schedules\n", r.Files, r.Dirs, r.Snapshots, r.Schedules)
 	}
+	var endsInSlash bool // as typed, before --direct rewrites it
+	cmd.PreRun = func(_ *cobra.Command, args []string) { endsInSlash = strings.HasSuffix(args[0], "/") }
 	return snapVerb(cmd, line, func(ctx context.Context, args []string) (snapsync.Removed, error) {
 		if !*yes {
 			return snapsync.Removed{}, describeLoss(ctx, args[0])
 		}
-		if strings.HasSuffix(args[0], "/") && holdsSeveralOwners(args[0]) { // as after /home/$UNSET
-			harm := fmt.Sprintf("this deletes the directories of several users in %s", args[0])
+		if endsInSlash && holdsSeveralOwners(args[0]) { // as after /home/$UNSET
+			harm := "the path ends in a slash, and this deletes the directories of several users or groups"
 			if err := warnAndPause(cmd, harm, "leave out the last slash"); err != nil {
 				return snapsync.Removed{}, err
 			}
@@ -193,10 +195,10 @@ func holdsSeveralOwners(path string) bool {
 		return false
 	}
 	entries, _ := dir.Readdir(sample)
-	owners := map[uint32]bool{}
+	owners := map[[2]uint32]bool{}
 	for _, e := range entries {
 		if st, ok := e.Sys().(*syscall.Stat_t); ok && e.IsDir() {
-			owners[st.Uid] = true
+			owners[[2]uint32{st.Uid, st.Gid}] = true
 		}
 	}
 	return dir.Close() == nil && len(owners) > 1

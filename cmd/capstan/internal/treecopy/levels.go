@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/treewalk"
 )
 
@@ -73,45 +72,6 @@ func (r *run) checkLikeness() error {
 
 func (r *run) refuse(reason string) error {
 	return fmt.Errorf("nothing was done, because %s, or write %s/. if you mean that", reason, strings.TrimRight(r.Source, "/"))
-}
-
-// checkMounted refuses to delete the copy of a file system that is missing from the source.
-func (r *run) checkMounted() error {
-	if !r.Delete {
-		return nil
-	}
-	top, err := os.Readlink(r.roots.src.ProcPath())
-	if err != nil {
-		return err
-	}
-	points, err := localmount.Unmounted()
-	for _, point := range points {
-		below, isInSource := strings.CutPrefix(point+"/", strings.TrimSuffix(top, "/")+"/")
-		if !isInSource {
-			below = ""
-		}
-		if (isInSource || strings.HasPrefix(top, point+"/")) && r.deletesMostIn(below) {
-			return r.refuse(fmt.Sprintf("%s is in fstab but not mounted, so this copy would empty %s; mount it",
-				point, filepath.Join(r.Destination, below)))
-		}
-	}
-	return err
-}
-
-// deletesMostIn reports whether a directory of the source would replace most entries of its counterpart. The prefix
-// is empty, or ends in a slash.
-func (r *run) deletesMostIn(prefix string) bool {
-	if info, err := os.Lstat(r.Source + "/" + strings.TrimSuffix(prefix, "/")); err != nil || !info.IsDir() {
-		return false
-	}
-	entries, _ := os.ReadDir(r.Destination + "/" + prefix) // the copy reports a failure, and deletes nothing there
-	deleted := 0
-	for _, e := range entries {
-		if r.sourceLacks(prefix+e.Name()) && !r.exclusions.Covers(prefix+e.Name(), e.IsDir()) {
-			deleted++
-		}
-	}
-	return 2*deleted > len(entries)
 }
 
 // changesAccess reports whether users may lose rights when the destination gets the attributes of the source, or

@@ -6,13 +6,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
-// Unmounted lists the mountpoints of fstab on which nothing is mounted. It looks at none of them, since that could
-// hang. So the list includes those whose path has a symbolic link.
-func Unmounted() (points []string, _ error) {
+// MissingFrom lists the mountpoints of fstab on which nothing is mounted, and whose mounts would cover a directory
+// or a part of it. No path has a symbolic link.
+func MissingFrom(dir string) (points []string, _ error) {
 	fstab, err := os.ReadFile(cmp.Or(os.Getenv("LIBMOUNT_FSTAB"), "/etc/fstab")) // the variable of mount(8)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return nil, nil
@@ -28,10 +27,32 @@ func Unmounted() (points []string, _ error) {
 		if len(fields) < 2 || fields[0][0] == '#' || fields[1][0] != '/' {
 			continue
 		}
-		point := filepath.Clean(unescape(fields[1]))
-		if point != "/" && !slices.ContainsFunc(mounted, func(m Info) bool { return m.Point == point }) { // a chroot may not list its root
+		named := filepath.Clean(unescape(fields[1]))
+		if holder := innermost(mounted, named); holder == named || !within(dir, holder) && !within(holder, dir) {
+			continue // it is mounted, or lies in another mount, which could hang
+		}
+		point, absent := filepath.EvalSymlinks(named)
+		if absent != nil || innermost(mounted, point) == point {
+			continue
+		}
+		if within(point, dir) || within(dir, point) && innermost(mounted, dir) == innermost(mounted, point) {
 			points = append(points, point)
 		}
 	}
 	return points, nil
+}
+
+// innermost returns the mountpoint of the mount that holds a path.
+func innermost(mounted []Info, path string) string {
+	point := "/"
+	for _, m := range mounted {
+		if within(path, m.Point) && len(m.Point) > len(point) {
+			point = m.Point
+		}
+	}
+	return point
+}
+
+func within(path, dir string) bool {
+	return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
 }

@@ -1,0 +1,58 @@
+package treecopy
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+)
+
+// checkMounted refuses to delete the copy of a file system that is missing from the source.
+func (r *run) checkMounted() error {
+	if !r.Delete {
+		return nil
+	}
+	top, err := os.Readlink(r.roots.src.ProcPath())
+	if err != nil {
+		return err
+	}
+	points, err := localmount.MissingFrom(top)
+	for _, point := range points {
+		below, err := filepath.Rel(top, point)
+		if err != nil || !filepath.IsLocal(below) { // the source lies in that file system
+			below = "."
+		}
+		if r.deletesMostFilesIn(below) {
+			return r.refuse(fmt.Sprintf("%s is in fstab but not mounted, so this copy would empty %s; mount it",
+				point, filepath.Join(r.Destination, below)))
+		}
+	}
+	return err
+}
+
+// deletesMostFilesIn goes by a sample of a directory of the destination. A bare mountpoint need not be empty, since
+// programs may have written to it.
+func (r *run) deletesMostFilesIn(dir string) bool {
+	const sample = 1000
+	var seen, deleted, kept int
+	err := fs.WalkDir(os.DirFS(r.Destination), dir, func(name string, e fs.DirEntry, unreadable error) error {
+		seen++
+		switch {
+		case seen > sample:
+			return fs.SkipAll
+		case unreadable != nil, name == ".": // the copy reports a failure, and deletes nothing there
+		case r.exclusions.Covers(name, e.IsDir()):
+			if e.IsDir() {
+				return fs.SkipDir
+			}
+		case r.sourceLacks(name):
+			deleted++
+		case !e.IsDir():
+			kept++
+		}
+		return nil
+	})
+	return err == nil && deleted > kept
+}
