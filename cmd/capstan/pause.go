@@ -21,7 +21,7 @@ func warnAndPause(cmd *cobra.Command, harm, toSkip string) error {
 		return nil
 	}
 	defer terminal.Close()
-	if !isInForeground(terminal) {
+	if !isInForeground(terminal) && os.Getenv("SUDO_USER") == "" { // sudo runs a piped command in the background, and relays Ctrl-C
 		return nil
 	}
 	offer := fmt.Sprintf("capstan goes on in %v despite its warning; press Ctrl-C to stop, or %s to skip this wait", timeToStop, toSkip)

@@ -187,21 +187,31 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 	})
 }
 
-// holdsSeveralOwners looks at the first entries of a directory. The removal reports what cannot be read.
+// holdsSeveralOwners samples the directories of two levels. The removal reports what cannot be read.
 func holdsSeveralOwners(path string) bool {
-	const sample = 100
+	owners := map[[2]uint32]bool{}
+	for _, name := range sampleDirectories(path, owners) {
+		sampleDirectories(path+"/"+name, owners)
+	}
+	return len(owners) > 1
+}
+
+// sampleDirectories returns the subdirectories among the first entries of a directory, and notes their owners.
+func sampleDirectories(path string, owners map[[2]uint32]bool) (names []string) {
+	const sample = 32
 	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
-		return false
+		return nil
 	}
+	defer dir.Close()
 	entries, _ := dir.Readdir(sample)
-	owners := map[[2]uint32]bool{}
 	for _, e := range entries {
 		if st, ok := e.Sys().(*syscall.Stat_t); ok && e.IsDir() {
 			owners[[2]uint32{st.Uid, st.Gid}] = true
+			names = append(names, e.Name())
 		}
 	}
-	return dir.Close() == nil && len(owners) > 1
+	return names
 }
 
 func describeLoss(ctx context.Context, dir string) error {

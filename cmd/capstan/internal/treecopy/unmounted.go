@@ -32,16 +32,14 @@ func (r *run) checkMounted() error {
 	return err
 }
 
-// deletesMostFilesIn goes by a sample of a directory of the destination. A bare mountpoint need not be empty, since
-// programs may have written to it.
+// deletesMostFilesIn walks a directory of the destination. A bare mountpoint need not be empty, since programs may
+// have written to it.
 func (r *run) deletesMostFilesIn(dir string) bool {
-	const sample = 1000
-	var seen, deleted, kept int
+	var deleted, kept int
 	err := fs.WalkDir(os.DirFS(r.Destination), dir, func(name string, e fs.DirEntry, unreadable error) error {
-		seen++
 		switch {
-		case seen > sample:
-			return fs.SkipAll
+		case r.ctx.Err() != nil: // which ends the copy too
+			return r.ctx.Err()
 		case unreadable != nil, name == ".": // the copy reports a failure, and deletes nothing there
 		case r.exclusions.Covers(name, e.IsDir()):
 			if e.IsDir() {

@@ -27,12 +27,8 @@ func MissingFrom(dir string) (points []string, _ error) {
 		if len(fields) < 2 || fields[0][0] == '#' || fields[1][0] != '/' {
 			continue
 		}
-		named := filepath.Clean(unescape(fields[1]))
-		if holder := innermost(mounted, named); holder == named || !within(dir, holder) && !within(holder, dir) {
-			continue // it is mounted, or lies in another mount, which could hang
-		}
-		point, absent := filepath.EvalSymlinks(named)
-		if absent != nil || innermost(mounted, point) == point {
+		point, isReachable := resolveNear(dir, unescape(fields[1]), mounted)
+		if !isReachable || innermost(mounted, point) == point {
 			continue
 		}
 		if within(point, dir) || within(dir, point) && innermost(mounted, dir) == innermost(mounted, point) {
@@ -40,6 +36,36 @@ func MissingFrom(dir string) (points []string, _ error) {
 		}
 	}
 	return points, nil
+}
+
+// resolveNear follows the links in a path whose end may be missing. It enters only the mounts above and below dir,
+// since any other could hang.
+func resolveNear(dir, path string, mounted []Info) (resolved string, isReachable bool) {
+	const maxLinks = 40
+	resolved = "/"
+	names := strings.Split(path, "/")
+	for links := 0; len(names) > 0 && links <= maxLinks; {
+		next := filepath.Join(resolved, names[0])
+		names = names[1:]
+		holder := innermost(mounted, next)
+		if !within(dir, holder) && !within(holder, dir) {
+			return "", false
+		}
+		var target string
+		if holder != next {
+			target, _ = os.Readlink(next) // whatever else it is, it stands for itself
+		}
+		if target == "" {
+			resolved = next
+			continue
+		}
+		if filepath.IsAbs(target) {
+			resolved = "/"
+		}
+		names = append(strings.Split(target, "/"), names...)
+		links++
+	}
+	return resolved, len(names) == 0
 }
 
 // innermost returns the mountpoint of the mount that holds a path.
