@@ -136,36 +136,38 @@ func TestN7PermissionsOfABusyDirectory(t *testing.T) {
 	m := mount(t)
 	d := uncovered(t, m)
 	before := fuse.Ops()["GETATTR"]
-	release := m.rank.HoldOp(wire.OpGetattr)
-	defer release()
-	done := make(chan error, 1)
-	go func() {
-		done <- errors.Join(unix.Mkdir(m.path("d/dir"), 0o755), unix.Mknod(m.path("d/new"), unix.S_IFREG|0o644, 0),
-			unix.Rename(m.path("d/new"), m.path("d/old")), unix.Unlink(m.path("d/old")), unix.Access(m.path("d"), unix.W_OK))
-	}()
-	testkit.Await(t, "the call ends or asks the rank", func() bool { return len(done) > 0 || m.rank.Held(wire.OpGetattr) > 0 })
-	if len(done) == 0 {
-		t.Fatal("the rank is asked for attributes before a create")
+	asksRank := func(f func() error) bool {
+		release := m.rank.HoldOp(wire.OpGetattr)
+		defer release()
+		done := make(chan error, 1)
+		go func() { done <- f() }()
+		testkit.Await(t, "the call ends or asks the rank", func() bool { return len(done) > 0 || m.rank.Held(wire.OpGetattr) > 0 })
+		asked := len(done) == 0
+		release()
+		must(t, <-done)
+		return asked
 	}
-	must(t, <-done)
+	changeNames := func() error {
+		return errors.Join(unix.Mkdir(m.path("d/dir"), 0o755), unix.Mknod(m.path("d/new"), unix.S_IFREG|0o644, 0),
+			unix.Rename(m.path("d/new"), m.path("d/old")), unix.Unlink(m.path("d/old")), unix.Access(m.path("d"), unix.W_OK),
+			unix.Rmdir(m.path("d/dir")))
+	}
+	// The call of a thread that has not gone to sleep yet cannot be seen, and the mount then asks to be safe.
+	for tries := 1; asksRank(changeNames); tries++ {
+		if tries == 10 {
+			t.Fatal("the rank is asked for attributes before a create")
+		}
+	}
 	if fuse.Ops()["GETATTR"] == before {
 		t.Error("the kernel asks for nothing: this test shows nothing")
 	}
-	asksRank := func(what string, f func() error) {
-		release := m.rank.HoldOp(wire.OpGetattr)
-		defer release()
-		go func() { done <- f() }()
-		testkit.Await(t, "the call ends or asks the rank", func() bool { return len(done) > 0 || m.rank.Held(wire.OpGetattr) > 0 })
-		if len(done) > 0 {
-			t.Errorf("%s does not ask the rank", what)
-		}
-		release()
-		must(t, <-done)
+	if !asksRank(func() error { _, err := os.Stat(m.path("d")); return err }) {
+		t.Error("a stat does not ask the rank")
 	}
-	release()
-	asksRank("a stat", func() error { _, err := os.Stat(m.path("d")); return err })
 	acked(t, "mode and owner", m.rank.Revoke(d, caps.AuthShared))
-	asksRank("a create after mode or owner may have changed", func() error { return unix.Mkdir(m.path("d/dir2"), 0o755) })
+	if !asksRank(func() error { return unix.Mkdir(m.path("d/dir2"), 0o755) }) {
+		t.Error("a create after mode or owner may have changed does not ask the rank")
+	}
 }
 
 // asks is how many LOOKUPs f makes the kernel send.
