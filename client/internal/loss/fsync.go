@@ -33,9 +33,7 @@ func (l *Ledger) Unreported(ino wire.Ino, born wire.Time) error {
 
 // Fsynced records that an fsync of an inode has failed for a caller.
 func (l *Ledger) Fsynced(ino wire.Ino, caller author.Author) {
-	l.mu.Lock()
-	l.namesakes.tell(ino, l.last)
-	l.mu.Unlock()
+	l.trust(ino)
 	l.endUnreported(ino, func(r *record) bool {
 		// A program in another session of that user may not pass the error on.
 		r.ToldUser = r.ToldUser || !r.Merged && r.author().Resembles(caller)
@@ -57,6 +55,7 @@ func (l *Ledger) Closed(ino wire.Ino) (fails bool) {
 
 // Emptied records that a file was truncated to nothing, so that it lacks none of its earlier data any more.
 func (l *Ledger) Emptied(ino wire.Ino) {
+	l.trust(ino)
 	l.endUnreported(ino, func(r *record) bool { return r.what() == Data || r.what() == Attrs })
 }
 

@@ -45,6 +45,15 @@ func (n *namesakes) tell(ino wire.Ino, upTo uint64) {
 	n.told[ino] = upTo
 }
 
+// trust spares a file the error of Displaced for the losses so far.
+func (l *Ledger) trust(ino wire.Ino) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.last > 0 {
+		l.namesakes.tell(ino, l.last)
+	}
+}
+
 // Displaced returns the cause if the caller may take an older file for one that is lost. It does so once for each file.
 func (l *Ledger) Displaced(f Namesake, caller author.Author) error {
 	l.mu.Lock()
