@@ -193,8 +193,15 @@ var slips = map[string][]slip{
 		refused("/scratch/ann --remove", "add --direct"),
 	},
 	"snap protect": {refused("--direct .snap/s --off", fromTheRoot), refused("$M/home/.snap/typo --off", "no such file")},
-	"quota on":     {refused("--direct .", fromTheRoot), refused(". --grace 7", "no duration")},
-	"quota off":    {refused("$M/home", "add --force"), refused("--direct . --force", fromTheRoot)},
+	"quota on": {
+		refused("--direct .", fromTheRoot),
+		refused(". --grace 7", "no duration"),
+		warned("$M/home && capstan quota set $M/home --user 2001 --soft-bytes 1M && timeout 60 sh -c "+
+			"'until capstan quota on $M/home --grace 1s 2>&1 | grep longer; do truncate -s +1 $M/home/big; sleep 0.2; done' && "+
+			"truncate -s 5M $M/home/big && "+
+			"capstan quota set $M/home --user 2001 --soft-bytes 0 && capstan quota on $M/home --grace 7d", "than the grace period"),
+	},
+	"quota off": {refused("$M/home", "add --force"), refused("--direct . --force", fromTheRoot)},
 	"quota set": {
 		warned("$M/home --user 2001 --soft-bytes 80 && capstan quota set $M/home --user 2001 --soft-bytes 0", "once the grace period has ended"),
 		warned("$M/home --bytes 2MiB && capstan quota rm $M/home", "holds 5 MiB, so nobody can write"),

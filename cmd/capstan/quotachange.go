@@ -46,6 +46,17 @@ func (c *quotaChange) printCounting() error {
 	if err != nil {
 		return err
 	}
+	hasEnded := func(a quotas.Amount) bool { return !a.GraceEnds.IsZero() && a.GraceEnds.Before(time.Now()) }
+	stopped := 0
+	for _, row := range slices.Concat(r.Users, r.Groups, r.Directories) {
+		if hasEnded(row.Bytes) || hasEnded(row.Files) {
+			stopped++
+		}
+	}
+	if stopped > 0 {
+		warnf(c.cmd, "%d users, groups or directories have been over a soft limit for longer than the grace period, and cannot write; "+
+			"`capstan quota report` lists them", stopped)
+	}
 	_, err = printable.Fprintf(c.cmd.OutOrStdout(), "%s counts users and groups, with a grace period of %v\n",
 		c.tree.Dir, units.Interval(time.Duration(r.GraceSeconds)*time.Second))
 	return err
