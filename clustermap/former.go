@@ -58,6 +58,11 @@ func (m *OSDMap) AwaitedDown(c PGConfig) (wire.OSDID, bool) {
 	return wire.NoOSD, false
 }
 
+// AllOlder reports whether the disks of all members of a PG are known to have lost writes.
+func (m *OSDMap) AllOlder(c PGConfig) bool {
+	return !slices.ContainsFunc(c.InSync, func(mb Member) bool { return !m.OSDs[mb.ID].Older })
+}
+
 // NeedsFormer reports whether the PG must not serve before a former member is compared, or it is revived (R15).
 func (c PGConfig) NeedsFormer() bool {
 	return slices.ContainsFunc(c.Former, func(f Former) bool { return f.Needed })

@@ -56,13 +56,12 @@ func (c *PGCAS) applyToFormer(e *edit, cfg clustermap.PGConfig, byPrimary bool) 
 		return refuse(EINVAL, "pg %v: osd.%d asks to change present and former members at once", c.PG, c.From)
 	}
 	m := e.old.OSD
-	allOlder := !slices.ContainsFunc(cfg.InSync, func(mb clustermap.Member) bool { return !m.OSDs[mb.ID].Older })
 	var former []clustermap.Former
 	for _, f := range cfg.Former {
 		if c.Alone != nil && !f.Covers(*c.Alone) {
 			f.Since = cfg.Interval + 1
 			f.Had = *c.Alone
-			f.Needed = f.Needed || allOlder
+			f.Needed = f.Needed || m.AllOlder(cfg)
 		}
 		if !slices.Contains(c.Compared, f.Member) {
 			former = append(former, f)

@@ -44,6 +44,9 @@ func (s *Standing) EnsureMark() bool {
 // Activated records that the primary serves its log. That confirms the log, unless a former member
 // may still contradict it.
 func (s *Standing) Activated() {
+	if !s.vouched && s.env.Map.AllOlder(s.set.PGConfig) && !s.set.NeedsFormer() {
+		s.env.Stats.Forgotten++ // no copy is left that could show it, so health must
+	}
 	s.Vouch()
 	if len(s.awaited()) == 0 {
 		s.Agreed()
