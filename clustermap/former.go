@@ -63,6 +63,12 @@ func (m *OSDMap) AllOlder(c PGConfig) bool {
 	return !slices.ContainsFunc(c.InSync, func(mb Member) bool { return !m.OSDs[mb.ID].Older })
 }
 
+// LacksMark reports whether a PG whose members have restarted, and whose log ends at last, must be marked for a
+// former member. One whose store is gone matters only to older disks.
+func (m *OSDMap) LacksMark(c PGConfig, f Former, last wire.Version) bool {
+	return !f.Covers(last) && (!m.StoreGone(f.Member) || m.AllOlder(c))
+}
+
 // NeedsFormer reports whether the PG must not serve before a former member is compared, or it is revived (R15).
 func (c PGConfig) NeedsFormer() bool {
 	return slices.ContainsFunc(c.Former, func(f Former) bool { return f.Needed })

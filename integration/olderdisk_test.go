@@ -118,6 +118,7 @@ func TestAnOlderDiskWhoseNewerCopyIsDeadIsRevived(t *testing.T) {
 	sh(t, c.Dir, `rm -r osd.2/store`)
 	stops := []func(){startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.2")}
 	saysEventually(t, c, slices.Repeat([]string{"`capstan osd rm 1 --force` ends the wait"}, 3), "status")
+	saysEventually(t, c, []string{"OSD_FORGOT_WRITES"}, "health")
 	c.Must("osd", "rm", "1", "--force")
 	saysEventually(t, c, slices.Repeat([]string{"`capstan pg revive all osd.0 --yes`"}, 2), "status")
 	c.Must("pg", "revive", "all", "osd.0", "--yes")

@@ -29,7 +29,9 @@ func (l *Leader) revival(pg wire.PGID, heir clustermap.Member) (*PGRevive, error
 	cfg := m.PGs[pg]
 	c := &PGRevive{PG: pg, Interval: cfg.Interval, Heir: heir, Checked: m.Epoch, Salvaged: l.onlySalvaged(pg) || l.outdated(pg)}
 	rejects := !cfg.Has(heir) && (l.outdated(pg) || m.Awaits(cfg, heir.ID))
-	c.Rejects = rejects && l.state.keepsFormer()
+	// A rank may have outlived the disks, and would append to a journal that has gone back.
+	goesBack := pg.Pool == fs.MetaPool && (m.Lost(cfg) || cfg.NeedsFormer())
+	c.Rejects = (rejects || goesBack) && l.state.keepsFormer()
 	if rejects && !c.Rejects && pg.Pool == fs.MetaPool && len(fs.Daemons()) > 0 {
 		return nil, refuse(EPERM, "pg %v: the metadata daemons would go on with the rejected copy, because the upgrade is not finalized; "+
 			"unmount everywhere, and stop them first (`capstan server stop-mds --all`)", pg)

@@ -12,7 +12,8 @@ import (
 func (s State) keepsFormer() bool { return s.policy().KeepsFormer }
 
 // nextFormer returns the former members of a PG that goes from old to a new in-sync set. A PG that has
-// all its replicas remembers only those that it awaits.
+// all its replicas remembers only those that it awaits. Any other also remembers those whose stores are gone,
+// in case its members turn out to be older.
 func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inSync []clustermap.Member) []clustermap.Former {
 	all := slices.Clone(old.Former)
 	for _, mb := range old.InSync {
@@ -21,7 +22,8 @@ func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inS
 	undersized := len(inSync) < m.Pools[pg.Pool].Size
 	var next []clustermap.Former
 	for _, f := range all {
-		if !slices.Contains(inSync, f.Member) && (f.Needed || !m.StoreGone(f.Member) && (undersized || f.Since != 0)) {
+		isAwaited := f.Since != 0 && !m.StoreGone(f.Member)
+		if !slices.Contains(inSync, f.Member) && (f.Needed || isAwaited || undersized && f.Since == 0) {
 			next = append(next, f)
 		}
 	}
@@ -58,14 +60,14 @@ func (c *PGCAS) applyToFormer(e *edit, cfg clustermap.PGConfig, byPrimary bool) 
 	m := e.old.OSD
 	var former []clustermap.Former
 	for _, f := range cfg.Former {
-		if c.Alone != nil && !f.Covers(*c.Alone) {
+		if c.Alone != nil && m.LacksMark(cfg, f, *c.Alone) {
 			f.Since = cfg.Interval + 1
 			f.Had = *c.Alone
 			f.Needed = f.Needed || m.AllOlder(cfg)
 		}
 		if !slices.Contains(c.Compared, f.Member) {
 			former = append(former, f)
-		} else if !m.OSDs[f.Member.ID].Older { // it has all that those have who left before it
+		} else if f.Needed && !m.OSDs[f.Member.ID].Older { // it has all that those have who left before it
 			for i := range former {
 				former[i].Needed = false
 			}

@@ -133,3 +133,19 @@ func TestAnOlderDiskNeedsARevivalOnceTheOtherCopiesAreGone(t *testing.T) {
 		t.Errorf("after the revival: %+v", w.cfg())
 	}
 }
+
+func TestAnOlderDiskNeedsMembersThatWereReplacedBeforeItsBoot(t *testing.T) {
+	for _, logged := range []uint64{50, 100} {
+		w := lastMember(t, &Finalize{Level7: true})
+		w.do(&recordProgress{OSDs: []osdProgress{{Instance: w.s.OSD.OSDs[0].Instance, Logged: 100}}})
+		w.do(bootOf(2, 2, 2))
+		boot := bootOf(0, 1, 2)
+		boot.Logged = logged
+		w.do(boot)
+		w.do(w.markAlone(wire.Version{Interval: 1, N: 7}))
+		w.do(w.cas(0, func(c *wire.PGCAS) { c.Compared = []wire.Member{mb(1, 1)} }))
+		if w.cfg().NeedsFormer() != (logged < 100) {
+			t.Errorf("after a boot at %d: %+v", logged, w.cfg())
+		}
+	}
+}

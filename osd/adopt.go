@@ -95,7 +95,7 @@ func (p *pg) incompleteAndAlone() bool {
 // awaitsMarkAsIncomplete reports whether the PG lacks the mark that such a last member needs. Its log says
 // nothing about its objects, so by that mark every former member is newer (R13).
 func (p *pg) awaitsMarkAsIncomplete() bool {
-	counts := func(f clustermap.Former) bool { return !f.Covers(wire.Version{}) }
+	counts := func(f clustermap.Former) bool { return p.o.env.Map.LacksMark(p.set.PGConfig, f, wire.Version{}) }
 	return p.incompleteAndAlone() && slices.ContainsFunc(p.set.Former, counts)
 }
 
@@ -175,6 +175,9 @@ func (o *OSD) announceCommitted() {
 
 func (p *pg) activeTick() {
 	p.resumeWaiting()
+	if !p.set.BelowMinSize() && !p.standing.Outdated() && p.standing.TakeCut() {
+		p.appendEntry(p.log.Blank(p.set.Interval))
+	}
 	if p.leases.AnyLent() {
 		p.advance(wire.NoOSD)
 	}

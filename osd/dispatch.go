@@ -69,6 +69,7 @@ func (p *pg) onLearnReq(from wire.OSDID, inst wire.Instance, m *wire.LearnReq) {
 	if !p.standing.MayFill(shown) || p.repairs.AskLearner(from) || !p.source.OnLearnReq(inst, m) {
 		return
 	}
+	p.standing.Cuts(m.Last)
 	how, missing := p.source.Progress(p.set.Peer(from))
 	p.scrubs.LearnerStarted(how == "copy" && missing > 0)
 	p.repairs.SearchAgain()

@@ -258,16 +258,3 @@ func TestAPGThatNeedsAFormerMemberWaitsAndTakesItsLastEntryForNewer(t *testing.T
 		}
 	}
 }
-
-func TestAPGWhoseCopiesAreAllOlderServesAndCountsAsForgetful(t *testing.T) {
-	w := afterPowerCut(t, 2, 0, 1, 2)
-	m := formerMap(2, nil, []wire.OSDID{0, 1, 2})
-	for id, o := range m.OSDs {
-		o.Older = true
-		m.OSDs[id] = o
-	}
-	w.show(m)
-	if stats := w.osds[0].Stats(); !w.serves() || stats.Forgotten != 1 {
-		t.Errorf("%d PGs count as forgetful, and the primary reports %+v", stats.Forgotten, w.osds[0].Query(w.now)[0])
-	}
-}

@@ -77,6 +77,9 @@ func (d *Daemon) newMap(m *clustermap.OSDMap) {
 		}
 		d.dropStaleLines(m)
 		d.m = m
+		if o := m.OSDs[d.cfg.ID]; o.Older && o.Instance == d.self.Instance {
+			d.wasOlder = true
+		}
 		d.fetcher.epoch.Store(uint64(m.Epoch))
 		// The life that is down is this one, or an earlier one of this very store whose word came late.
 		if o, ok := m.OSD(d.cfg.ID); ok && o.UUID == d.store.UUID() && !o.Up {
@@ -163,7 +166,11 @@ func (d *Daemon) sendStats() {
 	m := &wire.OSDStats{ID: d.cfg.ID, Instance: d.self.Instance, Total: total, Used: used, Logged: d.logged()}
 	d.mu.Lock()
 	m.Epoch, m.Gone = d.m.Epoch, uint64(d.core.Gone())
-	d.disk.forgotten.Store(d.core.Stats().Forgotten)
+	forgotten := d.core.Stats().Forgotten
+	if d.wasOlder { // no other copy may be able to show it
+		forgotten = max(forgotten, 1)
+	}
+	d.disk.forgotten.Store(forgotten)
 	d.closeIdleLines()
 	pgs := d.core.Query(now())
 	for _, s := range pgs {

@@ -88,6 +88,7 @@ type Daemon struct {
 	touched      []*msgr.Conn // to be flushed when mu is free
 	wanted       wire.Epoch
 	casBusy      map[wire.PGID]bool
+	wasOlder     bool // the monitors have found that its disk has lost writes
 	closed       bool
 	failed       error
 	ended        chan error // one value at most: failed

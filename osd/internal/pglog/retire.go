@@ -17,6 +17,15 @@ func (l *Log) Goodbye(client wire.Instance, answered wire.Tid, interval uint64) 
 	if c := l.dedup.clients[client]; c == nil || c.newest > answered || answered+1 == 0 {
 		return nil
 	}
+	return l.goodbye(client, answered, interval)
+}
+
+// Blank returns an entry that changes nothing. Every release reads it as the goodbye of an unknown client.
+func (l *Log) Blank(interval uint64) *Entry {
+	return l.goodbye(wire.Instance{Kind: wire.KindOSD}, 0, interval)
+}
+
+func (l *Log) goodbye(client wire.Instance, answered wire.Tid, interval uint64) *Entry {
 	h := &wire.LogEntry{Version: wire.Version{Interval: interval, N: l.last.N + 1}, Prev: l.last,
 		Object: goodbyeObject, Client: client, Tid: answered, Oldest: answered + 1}
 	rec, err := wire.Append(nil, h)

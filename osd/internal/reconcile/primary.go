@@ -178,6 +178,7 @@ func (p *Primary) compare(q *acting.Peer, m *wire.ReconState) {
 	case last.Less(p.log.Committed()): // it may lack more than fits in one transaction
 		p.set.ProposeDrop(q, "osd.%d has forgotten acknowledged writes", q.ID)
 	default:
+		p.standing.Cuts(last)
 		p.reconcile(q, m)
 	}
 }

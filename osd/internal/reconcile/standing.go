@@ -31,6 +31,7 @@ type Standing struct {
 	newer     []newerCopy // see NewerOn
 
 	departures []departure
+	cut        wire.Version // see Cuts
 }
 
 // Copy is what an OSD outside the in-sync set has shown of its copy.

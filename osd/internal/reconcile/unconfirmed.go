@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // If all members of a PG have restarted, all their disks may be older. Before the primary serves, it has the
@@ -27,7 +28,7 @@ func (s *Standing) Uncompared() bool { return !s.current || !s.vouched }
 
 // LacksMark reports whether the log is uncompared, and the map does not say so for some former member.
 func (s *Standing) LacksMark() bool {
-	unmarked := func(f clustermap.Former) bool { return !f.Covers(s.log.Last()) && !s.env.Map.StoreGone(f.Member) }
+	unmarked := func(f clustermap.Former) bool { return s.env.Map.LacksMark(s.set.PGConfig, f, s.log.Last()) }
 	return s.Uncompared() && slices.ContainsFunc(s.set.Former, unmarked)
 }
 
@@ -44,9 +45,6 @@ func (s *Standing) EnsureMark() bool {
 // Activated records that the primary serves its log. That confirms the log, unless a former member
 // may still contradict it.
 func (s *Standing) Activated() {
-	if !s.vouched && s.env.Map.AllOlder(s.set.PGConfig) && !s.set.NeedsFormer() {
-		s.env.Stats.Forgotten++ // no copy is left that could show it, so health must
-	}
 	s.Vouch()
 	if len(s.awaited()) == 0 {
 		s.Agreed()
@@ -78,7 +76,17 @@ func (s *Standing) skipped(c Copy) bool {
 	if s.env.Map.HadLoss(s.set.PG) && !s.env.Map.Awaits(s.set.PGConfig, c.On) {
 		return false // its copy may be the one that the operator has rejected
 	}
-	return slices.ContainsFunc(s.awaited(), func(f clustermap.Former) bool { return f.Skipped(c.Committed) || f.Needed && f.Skipped(c.Last) })
+	return slices.ContainsFunc(s.awaited(), func(f clustermap.Former) bool {
+		if !f.Needed {
+			return f.Skipped(c.Committed)
+		}
+		// The PG has not served, so a longer log means that a later disk has replaced the image. The mark of an
+		// incomplete copy has no version.
+		if last := s.log.Last(); f.Had != (wire.Version{}) && f.Skipped(last) {
+			f.Had = last
+		}
+		return f.Skipped(c.Committed) || f.Skipped(c.Last)
+	})
 }
 
 // confirmWith proposes to stop waiting for an OSD whose copy is not newer. That says nothing about the other
@@ -95,4 +103,19 @@ func (s *Standing) MayFill(c Copy) bool { return s.MayReplace(c) && !s.Outdated(
 // Awaited reports whether the primary waits to hear of this OSD's copy, which is outside the PG.
 func (s *Standing) Awaited() bool {
 	return s.set.Role == acting.None && s.env.Map.Awaits(s.set.PGConfig, s.env.ID)
+}
+
+// Cuts records that this primary replaces a log which ends at last.
+func (s *Standing) Cuts(last wire.Version) {
+	if s.cut.Less(last) {
+		s.cut = last
+	}
+}
+
+// TakeCut reports, once, whether the log ends before one that it has replaced. An image of that one would then pass
+// for the newest copy, although the shards of its last entries are freed. So the primary adds an entry.
+func (s *Standing) TakeCut() bool {
+	endsBefore := s.log.Last().Less(s.cut)
+	s.cut = wire.Version{}
+	return endsBefore
 }
