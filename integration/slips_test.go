@@ -90,6 +90,8 @@ var slips = map[string][]slip{
 		refused(". --unused 1ms --apply --exclude '$SCRATCH/job'", "nothing has expanded"),
 		refused(". --unused 1ms --apply --exclude 'job,*.keep'", "of its own"),
 		refused("--direct /scratch --unused 1ms --apply --exclude '/scratch/an{m..n}'", "no shell expands it"),
+		warned("$(mkdir -p $M/boxes/ann/{inbox,old}; echo $M/boxes) --unused 1ms --apply --empty-dirs --exclude '/ann/inbox/*' && "+
+			"test -d $M/boxes/ann/inbox", "matched nothing"),
 		refused("--forget typo", "no record"),
 	},
 	"migrate": {
@@ -118,6 +120,9 @@ var slips = map[string][]slip{
 		refused("$T/empty . --delete --exclude-from <(echo '/job #3')", "a line of its own"),
 		refused("$T/empty . --delete --exclude=~/scratch/ann/job", "nothing has expanded"),
 		refused("$T/empty . --delete --exclude ann/job", `but "/job" would`),
+		refused("$T/empty $M/scratch --delete --exclude=~ann --exclude /bob", "nothing has expanded"),
+		warned("$T/empty $(mkdir -p $T/twice/logs/app; echo $T/twice) --delete --verify --exclude '/logs/app/*.log' && "+
+			"capstan copy $T/empty $T/twice --delete --exclude '/logs/app/*.log'", ""),
 		refused(". $T/empty --exclude='$HOME/ann/job'", "nothing has expanded"),
 		refused("$T/empty $M/.s3 --delete", "records"),
 		refused("$T/tree/volumes $M/volumes", "records"),
@@ -219,7 +224,12 @@ var slips = map[string][]slip{
 		warned("$M/home --user 2002", "had no limits"),
 		refused("--direct .", fromTheRoot),
 	},
-	"quota import": {refused("--direct . $T/typo.csv", fromTheRoot), refused("$M/home $T/typo.csv", "no such file")},
+	"quota import": {
+		refused("--direct . $T/typo.csv", fromTheRoot),
+		refused("$M/home $T/typo.csv", "no such file"),
+		warned("-n $M/home <(printf 'kind,id,bytes\\nuser,2002,500')", "means bytes"),
+		warned("-n $M/home <(printf 'kind,id,bytes\\nuser,2001,1M')", "cannot write there"),
+	},
 	"rate set": {
 		warned("user 2001 --bytes 100 && capstan rate rm user 2001", "write 100M"),
 		refused("user 2001", "give --bytes"),

@@ -89,6 +89,9 @@ func (n *nightly) prepare(cmd *cobra.Command, args []string) (_ []string, err er
 			args[0] = "/" + args[0] // as for the timer, wherever a preview is typed
 		}
 		err = cmp.Or(err, loadErr)
+		if nameErr := purgelog.CheckName(n.job.name()); nameErr != nil && !isRun {
+			warnf(cmd, "the timer cannot run under this name: %v", nameErr)
+		}
 		if err == nil && isRun && !n.changes() {
 			err = fmt.Errorf("%s makes every run a preview: disable the timer instead", jobfile.Options)
 		}

@@ -91,7 +91,10 @@ func (c *quotaChange) preview(rows ...wire.OwnerQuota) error {
 	for _, row := range rows {
 		c.tree.Present[row.Owner] = row
 	}
-	return c.print(rows)
+	if err := c.print(rows); err != nil || !c.tree.Counted {
+		return err
+	}
+	return c.warnOfStopped(rows)
 }
 
 func (c *quotaChange) print(rows []wire.OwnerQuota) error {
@@ -118,6 +121,10 @@ func (c *quotaChange) print(rows []wire.OwnerQuota) error {
 func (c *quotaChange) storeImport(rows []wire.OwnerQuota, dryRun bool) error {
 	listed := len(rows)
 	rows = slices.DeleteFunc(rows, func(row wire.OwnerQuota) bool { return row == c.tree.Present.Applying(row.Owner) })
+	isTiny := func(bytes uint64) bool { return bytes > 0 && bytes < 1024 }
+	if slices.ContainsFunc(rows, func(row wire.OwnerQuota) bool { return isTiny(row.Hard.Bytes) || isTiny(row.Soft.Bytes) }) {
+		warnf(c.cmd, "a size without a unit means bytes, and some limits are below 1 KiB; give a unit, as in 500G")
+	}
 	apply, outcome := c.store, "changed"
 	if dryRun {
 		apply, outcome = c.preview, "would change"
@@ -189,9 +196,10 @@ func (c *quotaChange) warnOfStopped(changed []wire.OwnerQuota) error {
 	owners, stopped := quotas.NewOwners(), 0
 	for _, row := range rows {
 		followsDefault := !row.Own && row.Owner.Kind() == wire.OwnerUser && isChanged[wire.DefaultUser]
-		over, when := excess(row.Used, row.Hard), ""
+		limits := c.tree.Present.Applying(row.Owner) // a preview has not stored them
+		over, when := excess(row.Used, limits.Hard), ""
 		if over == "" {
-			over, when = excess(row.Used, row.Soft), " once the grace period has ended"
+			over, when = excess(row.Used, limits.Soft), " once the grace period has ended"
 		}
 		if over == "" || !isChanged[row.Owner] && !followsDefault {
 			continue

@@ -165,6 +165,9 @@ func describeRestore(b *strings.Builder, r snapsync.Restored) {
 	if r.ChangedQuotas > 0 {
 		printable.Writef(b, "%d directories had other limits, and have their quotas of the snapshot again\n", r.ChangedQuotas)
 	}
+	if r.RemovedLayouts > 0 {
+		printable.Writef(b, "%d directories have lost a layout that the snapshot lacks, so new files may go to another pool\n", r.RemovedLayouts)
+	}
 	if r.KeptQuota {
 		b.WriteString("the directory keeps its present quota, which is not the one in the snapshot\n")
 	}

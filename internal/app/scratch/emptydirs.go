@@ -115,7 +115,7 @@ func (p *Purge) mayBelongToUser(d *directory) bool {
 
 // takeDir removes an empty directory, unless something speaks against that.
 func (p *Purge) takeDir(ctx context.Context, d *directory) {
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || len(p.needed) > 0 && p.needed[d.Path("")] {
 		return
 	}
 	var removed *wire.Attr

@@ -23,13 +23,15 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 	if e.whole != "" {
 		return nil
 	}
+	s.needed = map[string]bool{}
 	paths := exclude.Paths{
-		Find:  func(name string) (exclude.Entry, error) { return s.findExempt(top, name) },
-		Names: func(dir string) ([]string, error) { return s.listExempt(top, dir) },
-		Warn:  func(warning string) { s.warn(warning) },
-		Rules: e.rules,
-		Top:   e.paths.fromRoot,
-		Bases: fmt.Sprintf("the root of the file system or from %q", s.top),
+		Needed: s.needed,
+		Find:   func(name string) (exclude.Entry, error) { return s.findExempt(top, name) },
+		Names:  func(dir string) ([]string, error) { return s.listExempt(top, dir) },
+		Warn:   func(warning string) { s.warn(warning) },
+		Rules:  e.rules,
+		Top:    e.paths.fromRoot,
+		Bases:  fmt.Sprintf("the root of the file system or from %q", s.top),
 	}
 	refusal := paths.Check(e.readings)
 	if _, void := errors.AsType[*exclude.Void](refusal); refusal != nil && !void {

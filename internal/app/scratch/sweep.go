@@ -77,6 +77,7 @@ type sweep struct {
 	topIno   wire.Ino            // 0 until the run is known to be possible
 	volumes  map[wire.Ino]string // the read-only ones, by their directories
 	records  records
+	needed   map[string]bool // see exclude.Paths
 	waiting  errgroup.Group
 
 	dirs, files, excluded, failures atomic.Uint64

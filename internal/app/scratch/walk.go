@@ -113,7 +113,8 @@ func (s *sweep) list(ctx context.Context, c *vfs.Call, top wire.Ino, only string
 func (s *sweep) visit(ctx context.Context, dir *directory, entry treewalk.Entry) (below *directory, err error) {
 	dir.State.left.Add(1)
 	isDir := entry.Kind == syscall.S_IFDIR
-	if s.exclude.rules.Has(entry.Name, isDir, dir.Path) {
+	isNeededLink := entry.Kind == syscall.S_IFLNK && len(s.needed) > 0 && s.needed[dir.Path(entry.Name)]
+	if s.exclude.rules.Has(entry.Name, isDir, dir.Path) || isNeededLink {
 		s.excluded.Add(1)
 		return nil, nil
 	}

@@ -40,6 +40,9 @@ type Paths struct {
 	Names func(dir string) ([]string, error)
 	// Spares, if set, reports whether the command would delete nothing at or below an entry of the tree.
 	Spares func(e Entry) bool
+	// Needed receives the paths in the tree that the command must leave, because its next check would fail without
+	// them: the directories before wildcards, and the symbolic links on the way.
+	Needed map[string]bool
 	Warn   func(warning string)
 	Rules  List
 	Top    string // the path of the tree from the root of the file system, if a Place can be other than InTree
@@ -173,6 +176,9 @@ func (c *checker) faultOfPath(pattern string) string {
 	fixed, rest := splitAtWildcard(pattern)
 	at, e := c.nearest(fixed)
 	needsDir := len(rest) > 0 || strings.HasSuffix(pattern, "/")
+	if c.Needed != nil && e.Place == InTree && (e.Link != "" || at == fixed && len(rest) > 0) {
+		c.Needed[e.Below] = true
+	}
 	switch {
 	case e.Link != "":
 		target, found := c.follow(fixed)

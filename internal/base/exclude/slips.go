@@ -136,7 +136,7 @@ func (c *checker) trustedLinksIn(dir string) []string {
 func (c *checker) similar(missing string, rest, except []string) string {
 	dir := path.Dir(missing)
 	for _, name := range c.list(dir) {
-		if !isSlipFor(path.Base(missing), name) || slices.Contains(except, name) {
+		if !IsSlipFor(path.Base(missing), name) || slices.Contains(except, name) {
 			continue
 		}
 		if e := c.find(path.Join(dir, name)); e.IsDir && c.endangers(e, rest) {
@@ -154,9 +154,9 @@ func misspelt(pattern, missing, meant string) string {
 		pattern, missing, meant)
 }
 
-// isSlipFor reports whether two names differ in case, in one letter, or in the order of two. Short names and
+// IsSlipFor reports whether two names differ in case, in one letter, or in the order of two. Short names and
 // numbers are often that close on purpose.
-func isSlipFor(a, b string) bool {
+func IsSlipFor(a, b string) bool {
 	const minLength = 3
 	if a == b || min(len(a), len(b)) < minLength {
 		return false

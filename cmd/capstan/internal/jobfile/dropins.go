@@ -11,21 +11,33 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/exclude"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 )
 
 // exclusionLine matches a line that is meant to exclude something, whatever else is wrong with it.
 var exclusionLine = regexp.MustCompile(`(?m)^[^#;\n]*` + Options + `.*--exclude`)
 
+// excludedValue finds the value of such a flag, up to its first quote or blank.
+var excludedValue = regexp.MustCompile(`(?m)^[^#;\n]*?--exclude(?:-from)?[= ]+["']?([^\s"'\\%]+)`)
+
+// excludingFile is a drop-in, or a file that one names, which has an exclusion.
+type excludingFile struct{ path, first string }
+
 // checkExclusions fails if the drop-ins have exclusions, and the job gets none. systemd skips a line in the wrong
-// section or with a misspelt key, and lets a later drop-in or file replace a value.
+// section or with a misspelt key, and lets a later drop-in or file replace a value. That may be meant for the
+// default of all jobs, but not for a file in the same directory.
 func (u Unit) checkExclusions(options []string) error {
-	excludes := func(word string) bool { return strings.HasPrefix(word, "--exclude") }
-	if u.excludingFile == "" || slices.ContainsFunc(options, excludes) || slices.ContainsFunc(u.start, excludes) {
-		return nil
+	all := strings.Join(slices.Concat(options, u.start), " ")
+	for i, file := range u.excluding {
+		isBeside := func(later excludingFile) bool { return filepath.Dir(later.path) == filepath.Dir(file.path) }
+		isReplaced := slices.ContainsFunc(u.excluding[i+1:], isBeside) && !strings.Contains(all, file.first)
+		if isReplaced || !strings.Contains(all, "--exclude") {
+			return fmt.Errorf("%s has an exclusion that does not reach the job: set %s in one place, best in the job's file",
+				file.path, Options)
+		}
 	}
-	return fmt.Errorf("%s has an exclusion that does not reach the job: set %s in one place, best in the job's file",
-		u.excludingFile, Options)
+	return nil
 }
 
 // readDropIns adds the unit's further files of settings to its environment. It returns the first slip by which
@@ -45,6 +57,11 @@ func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 		if name != Options && !u.uses[name] && looksLikeOptions(name, u.environment[name]) {
 			slip = cmp.Or(slip, fmt.Errorf("a drop-in of the unit sets %s, which nothing reads: call it %s", name, Options))
 		}
+		for _, meant := range s.settings() {
+			if !u.uses[name] && !slices.Contains(s.settings(), name) && exclude.IsSlipFor(name, meant) {
+				slip = cmp.Or(slip, fmt.Errorf("a drop-in of the unit sets %s, which nothing reads: call it %s", name, meant))
+			}
+		}
 	}
 	return slip
 }
@@ -58,7 +75,11 @@ func withText(u *Unit, path string, use func(text string) error) error {
 		return err
 	}
 	if exclusionLine.Match(text) {
-		u.excludingFile = path
+		file := excludingFile{path: path}
+		if m := excludedValue.FindSubmatch(text); m != nil {
+			file.first = string(m[1])
+		}
+		u.excluding = append(u.excluding, file)
 	}
 	if err := use(string(text)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)

@@ -23,8 +23,8 @@ type Unit struct {
 	start       []string // the words of ExecStart
 
 	dropIns, environmentFiles []string
-	slip                      error  // in those, by which systemd drops a setting
-	excludingFile             string // one of those that has an exclusion
+	slip                      error // in those, by which systemd drops a setting
+	excluding                 []excludingFile
 }
 
 // AskSystemd describes the unit of a job. That is empty for a job that is given as a file, and without systemd.

@@ -40,6 +40,8 @@ type Restored struct {
 	KeptQuota     bool   `json:"kept_quota,omitempty"`      // the directory has another one than in the snapshot
 	Promoted      bool   `json:"promoted,omitempty"`        // it was the target of a mirror
 
+	RemovedLayouts uint64 `json:"removed_layouts,omitempty"` // of directories, which the snapshot lacks
+
 	KeptVolumes []string `json:"kept_volumes,omitempty"` // whose directories the snapshot lacks
 }
 
@@ -123,6 +125,7 @@ func (x *restoration) run() error {
 		err = cp.Run(x.ctx)
 		x.result.add(cp.Totals())
 		x.result.ChangedQuotas += cp.ChangedQuotas()
+		x.result.RemovedLayouts += cp.RemovedLayouts()
 	}
 	if x.NoBackup {
 		err = errors.Join(err, x.at.remove(p.before))

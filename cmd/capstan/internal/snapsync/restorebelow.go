@@ -40,6 +40,7 @@ func (x *restoration) restoreBelow(undo func() error) error {
 	err = cp.Run(x.ctx)
 	x.result.add(cp.Totals())
 	x.result.ChangedQuotas += cp.ChangedQuotas()
+	x.result.RemovedLayouts += cp.RemovedLayouts()
 	return err
 }
 

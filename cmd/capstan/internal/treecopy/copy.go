@@ -60,6 +60,8 @@ type Copy struct {
 	dirs, files, links, unchanged, removed, bytes   atomic.Uint64
 	ownersNotKept, linksNotKept, verified, failures atomic.Uint64
 
+	needed map[string]bool // see exclude.Paths
+
 	inOtherPools   atomic.Uint64
 	unprotected    atomic.Uint64 // entries that have lost their flags for good
 	changedQuotas  atomic.Uint64 // directories of which a limit was removed or changed
@@ -94,6 +96,9 @@ type Totals struct {
 
 // ChangedQuotas counts the directories of which a limit was removed or changed.
 func (c *Copy) ChangedQuotas() uint64 { return c.changedQuotas.Load() }
+
+// RemovedLayouts counts the directories that have lost a layout of their own.
+func (c *Copy) RemovedLayouts() uint64 { return c.removedLayouts.Load() }
 
 // Totals may be called during Run.
 func (c *Copy) Totals() Totals {

@@ -27,7 +27,9 @@ func (c *Copy) checkPaths(rules exclude.List) error {
 	for _, pattern := range c.Exclude {
 		exclusions = append(exclusions, []string{pattern})
 	}
+	c.needed = map[string]bool{}
 	return exclude.Paths{
+		Needed: c.needed,
 		Find:   c.findExcluded,
 		Names:  c.namesIn,
 		Spares: func(e exclude.Entry) bool { return !c.deletesIn(rules, e.Below, e.IsDir) },
