@@ -53,10 +53,10 @@ func (l *Ledger) Closed(ino wire.Ino) (fails bool) {
 	return fails
 }
 
-// Emptied records that a file was truncated to nothing, so that it lacks none of its earlier data any more.
+// Emptied records that a file was truncated to nothing, so that no earlier loss concerns its contents any more.
 func (l *Ledger) Emptied(ino wire.Ino) {
 	l.trust(ino)
-	l.endUnreported(ino, func(r *record) bool { return r.what() == Data || r.what() == Attrs })
+	l.endUnreported(ino, func(*record) bool { return true })
 }
 
 func (l *Ledger) endUnreported(ino wire.Ino, match func(*record) bool) {

@@ -160,6 +160,7 @@ func (l *Ledger) reindex() {
 	l.unreported = nil
 	l.merged = nil
 	l.namesakes.latestOfSession = nil
+	l.namesakes.latestAtPath = nil
 	for _, r := range l.records {
 		l.index(r)
 	}

@@ -148,6 +148,30 @@ func TestEachOlderFileFailsOneFsyncInTheSessionThatHasLostAName(t *testing.T) {
 	}
 }
 
+func TestAPathThatItsSessionHasMadeAgainFailsOneFsync(t *testing.T) {
+	loser, end := startSession(t)
+	defer end()
+	l := newLedger()
+	l.Add(Entry{What: wire.OpCreate.String(), Path: "/out/f", Cause: ErrLost, By: []author.Author{loser}, FailsSyncs: true})
+	fails := func(ino wire.Ino, path string) bool {
+		return l.Displaced(Namesake{Ino: ino, Path: path, Born: wire.Time{Sec: 1 << 33}}, loser) != nil
+	}
+	got := []bool{fails(7, "/out/g"), fails(8, "/out/f"), fails(8, "/out/f")}
+	expectSync(t, "the loser", l.Vouch(Asker{Author: loser}, true), true)
+	if got = append(got, fails(9, "/out/f")); !slices.Equal(got, []bool{false, true, false, false}) {
+		t.Errorf("another path, the lost one, that again, and a file that was made after a failed sync: %v", got)
+	}
+}
+
+func TestAFileThatIsWrittenAnewForgetsItsLostRename(t *testing.T) {
+	l := newLedger()
+	l.Add(Entry{What: wire.OpRename.String(), Cause: ErrLost, FailsFsync: [3]wire.Ino{1, 1, 2}})
+	l.Emptied(2)
+	if dir, file := l.Unreported(1, older), l.Unreported(2, older); dir == nil || file != nil {
+		t.Errorf("the directory has %v, and the file %v", dir, file)
+	}
+}
+
 func TestASessionOfZombiesHasEnded(t *testing.T) {
 	loser, reap := startSession(t)
 	defer reap()
@@ -195,7 +219,6 @@ func TestAcceptanceEndsEveryEffectButTheListing(t *testing.T) {
 func TestEachInodeOfALossFailsOneFsync(t *testing.T) {
 	l := newLedger()
 	l.Add(Entry{What: "rename", Cause: syscall.ENOSPC, FailsFsync: [3]wire.Ino{1, 1, 2}})
-	l.Emptied(2)
 	l.Fsynced(1, author.Author{})
 	if from, file := l.Unreported(1, older), l.Unreported(2, older); from != nil || !errors.Is(file, syscall.ENOSPC) {
 		t.Errorf("after the directory's fsync, its next returns %v and the file's %v", from, file)

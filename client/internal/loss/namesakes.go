@@ -18,6 +18,7 @@ const maxToldFiles = 1 << 18
 type Namesake struct {
 	Ino, Dir wire.Ino
 	Name     string
+	Path     string
 	Born     wire.Time
 	ReadOnly bool // it is no directory, and the caller cannot have written through this descriptor
 }
@@ -25,17 +26,24 @@ type Namesake struct {
 // namesakes is guarded by the ledger's lock. A successor tells all files again.
 type namesakes struct {
 	latestOfSession map[uint32]*record  // among the losses that may have changed where a path leads
+	latestAtPath    map[string]*record  // among those of new names
 	told            map[wire.Ino]uint64 // the latest loss at the time when an fsync of the file failed
 }
 
 func (n *namesakes) index(r *record) {
-	if !r.FailsSyncs || r.By.Session == 0 || !r.mayRedirectPaths() {
+	if !r.FailsSyncs || !r.mayRedirectPaths() {
 		return
 	}
 	if n.latestOfSession == nil {
 		n.latestOfSession = map[uint32]*record{}
+		n.latestAtPath = map[string]*record{}
 	}
-	n.latestOfSession[r.By.Session] = r
+	if r.By.Session != 0 {
+		n.latestOfSession[r.By.Session] = r
+	}
+	if r.addsName() {
+		n.latestAtPath[r.path] = r
+	}
 }
 
 func (n *namesakes) tell(ino wire.Ino, upTo uint64) {
@@ -54,27 +62,38 @@ func (l *Ledger) trust(ino wire.Ino) {
 	}
 }
 
-// Displaced returns the cause if the caller may take an older file for one that is lost. It does so once for each file.
+// Displaced returns the cause if the caller may take a file for one that is lost. It does so once for each file.
 func (l *Ledger) Displaced(f Namesake, caller author.Author) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	born := time.Unix(f.Born.Sec, int64(f.Born.Nsec)).UnixNano()
-	isNews := func(r *record) bool { return born < r.UnixNs && l.namesakes.told[f.Ino] < r.Number }
-	// Any directory or link on the path may have been lost, so the author's session doubts every older file.
-	r := l.namesakes.latestOfSession[caller.Session]
-	if r == nil || !f.ReadOnly || !r.FailsSyncs || r.SessionEnded || !isNews(r) {
-		r = nil
-		for _, inDirectory := range l.unreported[f.Dir] {
-			if isNews(inDirectory) && inDirectory.mayHaveNamed(f, caller) {
-				r = inDirectory
-			}
-		}
-	}
+	r := l.displacedBy(f, caller)
 	if r == nil {
 		return nil
 	}
 	l.namesakes.tell(f.Ino, l.last)
 	return r.failure()
+}
+
+func (l *Ledger) displacedBy(f Namesake, caller author.Author) *record {
+	born := time.Unix(f.Born.Sec, int64(f.Born.Nsec)).UnixNano()
+	isUntold := func(r *record) bool { return r != nil && l.namesakes.told[f.Ino] < r.Number }
+	isOfRunningSession := func(r *record) bool {
+		return isUntold(r) && r.FailsSyncs && !r.SessionEnded && r.By.Session == caller.Session
+	}
+	// Any directory or link on the path may have been lost, so the author's session doubts every older file.
+	if r := l.namesakes.latestOfSession[caller.Session]; isOfRunningSession(r) && f.ReadOnly && born < r.UnixNs {
+		return r
+	}
+	// The session may have made the path again without knowing, as `mkdir -p` and `>>` do.
+	if r := l.namesakes.latestAtPath[f.Path]; isOfRunningSession(r) && (born < r.UnixNs || !r.ToldUser) {
+		return r
+	}
+	for _, r := range l.unreported[f.Dir] {
+		if isUntold(r) && born < r.UnixNs && r.mayHaveNamed(f, caller) {
+			return r
+		}
+	}
+	return nil
 }
 
 // mayRedirectPaths also holds for lost data, since another host may have replaced that file, as logrotate does.
