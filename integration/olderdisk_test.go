@@ -91,8 +91,8 @@ func TestANewerReplicaThatStartsLateIsAwaitedAndChosen(t *testing.T) {
 	c.Must("damage", "accept", "--all")
 }
 
-// withNoticedImage returns a cluster in which only the monitor runs. The disk of osd.0 has gone back, and only osd.1
-// has the new content of "f".
+// withNoticedImage returns a cluster in which only the monitor runs. The disk of osd.0 has gone back, osd.2 has a
+// new disk, and only osd.1 has the new content of "f".
 func withNoticedImage(t *testing.T) *harness.Cluster {
 	c := withOnePG(t)
 	image := t.TempDir() + "/image"
@@ -109,13 +109,12 @@ func withNoticedImage(t *testing.T) *harness.Cluster {
 		return regexp.MustCompile(`osd.0 .* 8(\.\d+)? MiB of`).MatchString(c.Must("status"))
 	})
 	c.Kill("mds.a", "osd.0", "osd.1")
-	sh(t, c.Dir, `rm -r osd.0; mv "$1" osd.0`, image)
+	sh(t, c.Dir, `rm -r osd.0 osd.2/store; mv "$1" osd.0`, image)
 	return c
 }
 
 func TestAnOlderDiskWhoseNewerCopyIsDeadIsRevived(t *testing.T) {
 	c := withNoticedImage(t)
-	sh(t, c.Dir, `rm -r osd.2/store`)
 	stops := []func(){startDaemon(t, c, "osd.0"), startDaemon(t, c, "osd.2")}
 	saysEventually(t, c, slices.Repeat([]string{"`capstan osd rm 1 --force` ends the wait"}, 3), "status")
 	saysEventually(t, c, []string{"OSD_FORGOT_WRITES"}, "health")
@@ -126,7 +125,8 @@ func TestAnOlderDiskWhoseNewerCopyIsDeadIsRevived(t *testing.T) {
 	c.Start()
 	saysEventually(t, c, []string{"/f: older-copy"}, "damage", "ls")
 	c.Must("damage", "accept", "--all")
-	sh(t, c.Mount(), `grep -q old f`)
+	// The lost copy may have used the next inode numbers.
+	sh(t, c.Mount(), `grep -q old f && touch g && test $(($(stat -c %i g) - $(stat -c %i f))) -gt 1000000000`)
 }
 
 func TestADiskThatTheMonitorsKnowToBeOlderServesNothing(t *testing.T) {
