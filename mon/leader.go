@@ -279,7 +279,9 @@ func (l *Leader) message(ev Message) {
 		if l.state.finalized() || l.state.OSD.FenceFloor != 0 {
 			boot.Level = ev.Level
 		}
-		if !l.state.keepsFormer() {
+		if l.state.keepsFormer() {
+			l.recordProgressBefore(m)
+		} else {
 			boot.Logged = 0 // older monitors could not read it
 		}
 		ask(boot, func(s State, err error) wire.Message {

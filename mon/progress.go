@@ -125,6 +125,14 @@ func (l *Leader) decideProgress() {
 	l.nextProgress = l.now + max(minProgressWait, int64(len(c.OSDs))*progressWaitPerOSD)
 }
 
+// recordProgressBefore commits the last report of an OSD's former life, if the boot of the next falls short of it.
+func (l *Leader) recordProgressBefore(boot *wire.OSDBoot) {
+	if life := l.life(boot.ID); life.loggedBy != boot.Instance && boot.Logged < life.logged {
+		last := osdProgress{Instance: life.loggedBy, ID: boot.ID, Logged: life.logged}
+		l.propose(&recordProgress{OSDs: []osdProgress{last}}, request{})
+	}
+}
+
 // hasComparedAll reports whether every PG of a member is active. Each has then met another copy, or marked its
 // former members as needed. Where it is a former member itself, its copy must not answer for others.
 func (l *Leader) hasComparedAll(mb clustermap.Member) bool {

@@ -64,6 +64,15 @@ func TestAnOSDThatBootsWithAShorterLogIsOlder(t *testing.T) {
 	}
 }
 
+func TestABootIsComparedWithAReportThatIsNotRecordedYet(t *testing.T) {
+	g := withProgress(t, &Finalize{Level7: true})
+	o := g.s.OSD.OSDs[0]
+	g.step(Message{From: 100, Peer: o.Instance, Msg: &wire.OSDStats{Instance: o.Instance, Logged: 200}})
+	if !g.restartWith(1, 2, 150).Older {
+		t.Error("the disk is not noticed")
+	}
+}
+
 func TestADiskIsOlderUntilAllItsPGsAreCompared(t *testing.T) {
 	g := withProgress(t, &Finalize{Level7: true})
 	g.restartWith(1, 2, 50)
