@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -39,7 +40,8 @@ func runProgram() int {
 		return umountHelper(os.Args[1:])
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends a stop that takes too long
+	// A second Ctrl-C ends a stop that takes too long. timeout(1) sends its signal twice at once, which counts as one.
+	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second/2, stop) })
 	for _, problem := range conf.MisspeltVariables(os.Environ()) {
 		logs.Printf("warning: %s\n", printable.Escape(problem))
 	}

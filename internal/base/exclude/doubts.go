@@ -2,6 +2,7 @@ package exclude
 
 import (
 	"fmt"
+	"os/user"
 	"path"
 	"regexp"
 	"slices"
@@ -17,7 +18,7 @@ const maxOtherReadings = 1000
 
 var (
 	unexpanded = regexp.MustCompile(`^(\$\w+|\$\{[^}]+\}|~[\w.-]*)"?/+(.+)`)
-	homeOfUser = regexp.MustCompile(`^~([\w.-]+)(?:/+(.*))?$`)
+	homeOfUser = regexp.MustCompile(`^~([\w.@-]+)(?:/+(.*))?$`)
 	// wrapped finds a pattern within typographic quotes, or a line whose comment follows without a blank.
 	wrapped = regexp.MustCompile(`^[“‘„](.+)[”’“]$|^([^#]+)#\s`)
 	// gluedFlag finds a flag that has become a part of a pattern, as when lines are joined without a blank.
@@ -71,7 +72,11 @@ func doubtsAbout(rule *Rule) (doubts []doubt) {
 		}
 		if m := homeOfUser.FindStringSubmatch(choice); m != nil {
 			advice := fmt.Sprintf("nothing has expanded ~%s, so write the path", m[1])
-			doubts = append(doubts, doubt{patterns: []string{m[1] + "/" + m[2]}, inChoice: len(choices) > 1, advice: advice})
+			home := m[1] + "/" + m[2]
+			if _, err := user.Lookup(m[1]); err != nil { // as in ~snapshot, it may be a name that any user could make
+				home = "/" + home
+			}
+			doubts = append(doubts, doubt{patterns: []string{home}, inChoice: len(choices) > 1, advice: advice})
 		}
 	}
 	if parts := gluedFlag.Split(plain, -1); len(parts) > 1 {

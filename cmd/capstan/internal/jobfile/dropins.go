@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,42 +14,17 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
 )
 
-// exclusionLine matches a line that is meant to exclude something, whatever else is wrong with it.
-var exclusionLine = regexp.MustCompile(`(?m)^[^#;\n]*` + Options + `.*--exclude`)
-
-// excludedValue finds the value of such a flag, up to its first quote or blank.
-var excludedValue = regexp.MustCompile(`(?m)^[^#;\n]*?--exclude(?:-from)?[= ]+["']?([^\s"'\\%]+)`)
-
-// excludingFile is a drop-in, or a file that one names, which has an exclusion.
-type excludingFile struct{ path, first string }
-
-// checkExclusions fails if the drop-ins have exclusions, and the job gets none. systemd skips a line in the wrong
-// section or with a misspelt key, and lets a later drop-in or file replace a value. That may be meant for the
-// default of all jobs, but not for a file in the same directory.
-func (u Unit) checkExclusions(options []string) error {
-	all := strings.Join(slices.Concat(options, u.start), " ")
-	for i, file := range u.excluding {
-		isBeside := func(later excludingFile) bool { return filepath.Dir(later.path) == filepath.Dir(file.path) }
-		isReplaced := slices.ContainsFunc(u.excluding[i+1:], isBeside) && !strings.Contains(all, file.first)
-		if isReplaced || !strings.Contains(all, "--exclude") {
-			return fmt.Errorf("%s has an exclusion that does not reach the job: set %s in one place, best in the job's file",
-				file.path, Options)
-		}
-	}
-	return nil
-}
-
 // readDropIns adds the unit's further files of settings to its environment. It returns the first slip by which
 // systemd would drop one of the job's settings. Lines that concern other programs are left alone.
 func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 	for _, path := range u.dropIns {
-		slip = cmp.Or(slip, withText(u, path, s.checkDropIn))
+		slip = cmp.Or(slip, withText(u, path, filepath.Dir(path), s.checkDropIn))
 	}
 	for _, pattern := range u.environmentFiles {
 		paths, err := filepath.Glob(pattern)
 		slip = cmp.Or(slip, err)
 		for _, path := range slices.DeleteFunc(paths, func(path string) bool { return path == jobFile }) {
-			slip = cmp.Or(slip, withText(u, path, func(text string) error { return s.addFile(u, text) }))
+			slip = cmp.Or(slip, withText(u, path, "", func(text string) error { return s.addFile(u, text) }))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(u.environment)) {
@@ -66,7 +40,7 @@ func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 	return slip
 }
 
-func withText(u *Unit, path string, use func(text string) error) error {
+func withText(u *Unit, path, directory string, use func(text string) error) error {
 	text, err := smallfile.Read(path, maxMiB)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -74,13 +48,7 @@ func withText(u *Unit, path string, use func(text string) error) error {
 	if err != nil {
 		return err
 	}
-	if exclusionLine.Match(text) {
-		file := excludingFile{path: path}
-		if m := excludedValue.FindSubmatch(text); m != nil {
-			file.first = string(m[1])
-		}
-		u.excluding = append(u.excluding, file)
-	}
+	u.intents = append(u.intents, intentOf(path, directory, string(text)))
 	if err := use(string(text)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -88,7 +56,8 @@ func withText(u *Unit, path string, use func(text string) error) error {
 }
 
 func looksLikeOptions(name, value string) bool {
-	return strings.HasPrefix(name, "CAPSTAN") && strings.HasPrefix(value, "-") || strings.Contains(value, "--exclude")
+	return strings.HasPrefix(name, "CAPSTAN") && strings.HasPrefix(value, "-") || strings.Contains(value, "--exclude") ||
+		strings.HasPrefix(strings.TrimPrefix(name, "CAPSTAN_"), "EXCLU")
 }
 
 // addFile takes the text of an EnvironmentFile.

@@ -20,6 +20,10 @@ func TestNoSlipInADropInDropsAnExclusion(t *testing.T) {
 		{name: "repeated in a file", file: "CAPSTAN_OPTS=--exclude=envs\nCAPSTAN_OPTS=-q", refusal: "set it once"},
 		{name: "skipped by systemd", dropIn: `Enviroment="CAPSTAN_OPTS=--exclude envs"`, refusal: "does not reach the job"},
 		{name: "replaced by a file", dropIn: keep, shown: keep, file: "CAPSTAN_OPTS=-q", refusal: "does not reach the job"},
+		{name: "a longer name", dropIn: `Environment="CAPSTAN_OPTS=--exclude env"`, shown: keep, refusal: "does not reach the job"},
+		{name: "one of two", dropIn: `Environment="CAPSTAN_OPTS=--exclude envs --exclude b"`, shown: keep, refusal: "does not reach the job"},
+		{name: "a setting that is not loaded", dropIn: "Environment=DIR=/other", refusal: "sets DIR, which does not reach"},
+		{name: "an invented name", shown: "Environment=EXCLUDE=/a", refusal: "call it CAPSTAN_OPTS"},
 		{name: "unquoted", dropIn: "Environment=CAPSTAN_OPTS=-q \\\n --exclude=envs", refusal: "one pair of quotes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

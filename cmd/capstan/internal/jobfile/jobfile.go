@@ -91,7 +91,7 @@ func (s Spec) Read(path string, getenv func(string) string) (Job, error) {
 	}
 	job, problems := s.interpret(string(text), getenv)
 	job.Path = path
-	switch slip := cmp.Or(s.Unit.slip, s.Unit.checkExclusions(job.Options)); {
+	switch slip := cmp.Or(s.Unit.slip, s.checkReach(job.Options)); {
 	case slip != nil:
 		return job, slip
 	case len(problems) == 0:

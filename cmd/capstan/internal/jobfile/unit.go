@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -24,12 +26,17 @@ type Unit struct {
 
 	dropIns, environmentFiles []string
 	slip                      error // in those, by which systemd drops a setting
-	excluding                 []excludingFile
+	intents                   []intent
 }
 
-// AskSystemd describes the unit of a job. That is empty for a job that is given as a file, and without systemd.
+// AskSystemd describes the unit of a job. That is empty for a file that no unit reads, and without systemd.
 func (s Spec) AskSystemd(ctx context.Context, job string) (Unit, error) {
-	if _, err := os.Stat("/run/systemd/system"); errors.Is(err, fs.ErrNotExist) || strings.Contains(job, "/") {
+	job, given := s.Locate(job)
+	_, file := s.Locate(job)
+	if full, err := filepath.Abs(given); err != nil || full != file {
+		return Unit{}, err
+	}
+	if _, err := os.Stat("/run/systemd/system"); errors.Is(err, fs.ErrNotExist) {
 		return Unit{}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, askFor)
@@ -43,10 +50,25 @@ func (s Spec) AskSystemd(ctx context.Context, job string) (Unit, error) {
 	}
 	unit, err := parseUnit(string(out))
 	if err == nil {
-		_, file := s.Locate(job)
+		unit.addUnloaded(fmt.Sprintf("capstan-%s@.service", s.Verb), name)
 		unit.slip = s.readDropIns(&unit, file)
 	}
 	return unit, err
+}
+
+// addUnloaded adds the drop-ins that systemd will find at its next reload. It goes by their names, as systemd does.
+func (u *Unit) addUnloaded(units ...string) {
+	for _, unit := range slices.Backward(units) {
+		dir := "/etc/systemd/system/" + unit + ".d"
+		entries, _ := os.ReadDir(dir) // most units have none
+		for _, e := range entries {
+			hasName := func(path string) bool { return filepath.Base(path) == e.Name() }
+			if strings.HasSuffix(e.Name(), ".conf") && e.Name()[0] != '.' && !slices.ContainsFunc(u.dropIns, hasName) {
+				u.dropIns = append(u.dropIns, filepath.Join(dir, e.Name()))
+			}
+		}
+	}
+	slices.SortStableFunc(u.dropIns, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
 }
 
 // parseUnit reads the output of `systemctl show`.

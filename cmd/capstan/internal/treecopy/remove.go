@@ -71,7 +71,7 @@ func (r *run) openSurplus(d *dir, name string) (old *node, sub *dir, err error) 
 			break
 		}
 		sub.dst, sub.narrow = old, true
-		sub.stays.Store(len(r.needed) > 0 && r.needed[d.path(name)])
+		sub.stays.Store(len(r.needed) > 0 && r.needed[d.path(name)] && r.sourceLacks(d.path(name)))
 		if err = sub.listSurplus(); err == nil {
 			return old, sub, nil
 		}
