@@ -61,7 +61,7 @@ func (in *Inode) displaced(o *op.Op, readOnly bool) error {
 	if !losses.Any() || !o.Thread || in.Parent() == nil {
 		return nil
 	}
-	f := loss.Namesake{Ino: in.Ino, Dir: in.Parent().Ino, Name: in.Location().Name, Path: in.Path(), Born: in.Attr.Btime, ReadOnly: readOnly}
+	f := loss.Namesake{Ino: in.Ino, Dir: in.Parent().Ino, Name: in.Location().Name, Born: in.Attr.Btime, IsDir: in.IsDir(), ReadOnly: readOnly}
 	return losses.Displaced(f, o.Intent().By)
 }
 

@@ -202,7 +202,7 @@ func (h *Handle) Mappers() []author.Author {
 func (h *Handle) FsyncError(o *op.Op) error {
 	in, losses := h.Inode, &h.Inode.table.Env.Losses
 	if h.errorsSeen >= in.Errors.seq {
-		return cmp.Or(h.refusal(), in.displaced(o, in.IsFile() && !h.Write))
+		return cmp.Or(h.refusal(), in.displaced(o, !h.Write))
 	}
 	o.Reach(mountstate.Uncertain) // so it fails also if this process dies before it replies
 	h.errorsSeen = in.Errors.seq

@@ -56,7 +56,9 @@ func (l *Ledger) Closed(ino wire.Ino) (fails bool) {
 // Emptied records that a file was truncated to nothing, so that no earlier loss concerns its contents any more.
 func (l *Ledger) Emptied(ino wire.Ino) {
 	l.trust(ino)
-	l.endUnreported(ino, func(*record) bool { return true })
+	l.endUnreported(ino, func(r *record) bool {
+		return r.what() == Data || r.what() == Attrs || r.what() == wire.OpRename.String()
+	})
 }
 
 func (l *Ledger) endUnreported(ino wire.Ino, match func(*record) bool) {

@@ -46,6 +46,7 @@ type record struct {
 
 	// A successor tells these users again.
 	toldUsers, acceptingUsers []uint32
+	toldByName                bool // see Ledger.Displaced
 
 	sessionsAtEnd sessions // that were running when the author's session had ended
 	toldSessions  map[uint32]bool
@@ -160,7 +161,6 @@ func (l *Ledger) reindex() {
 	l.unreported = nil
 	l.merged = nil
 	l.namesakes.latestOfSession = nil
-	l.namesakes.latestAtPath = nil
 	for _, r := range l.records {
 		l.index(r)
 	}

@@ -148,27 +148,29 @@ func TestEachOlderFileFailsOneFsyncInTheSessionThatHasLostAName(t *testing.T) {
 	}
 }
 
-func TestAPathThatItsSessionHasMadeAgainFailsOneFsync(t *testing.T) {
+func TestNewerFilesFailOneFsyncInTheSessionThatHasLostAName(t *testing.T) {
 	loser, end := startSession(t)
 	defer end()
 	l := newLedger()
 	l.Add(Entry{What: wire.OpCreate.String(), Path: "/out/f", Cause: ErrLost, By: []author.Author{loser}, FailsSyncs: true})
-	fails := func(ino wire.Ino, path string) bool {
-		return l.Displaced(Namesake{Ino: ino, Path: path, Born: wire.Time{Sec: 1 << 33}}, loser) != nil
+	var got []bool
+	for _, f := range []Namesake{{Ino: 6}, {Ino: 7, IsDir: true, ReadOnly: true}, {Ino: 8, ReadOnly: true}, {Ino: 9, ReadOnly: true}} {
+		f.Born = wire.Time{Sec: 1 << 33}
+		got = append(got, l.Displaced(f, loser) != nil)
 	}
-	got := []bool{fails(7, "/out/g"), fails(8, "/out/f"), fails(8, "/out/f")}
-	expectSync(t, "the loser", l.Vouch(Asker{Author: loser}, true), true)
-	if got = append(got, fails(9, "/out/f")); !slices.Equal(got, []bool{false, true, false, false}) {
-		t.Errorf("another path, the lost one, that again, and a file that was made after a failed sync: %v", got)
+	if !slices.Equal(got, []bool{false, true, true, false}) {
+		t.Errorf("a writer, a directory, the first file and the second: %v", got)
 	}
 }
 
 func TestAFileThatIsWrittenAnewForgetsItsLostRename(t *testing.T) {
 	l := newLedger()
 	l.Add(Entry{What: wire.OpRename.String(), Cause: ErrLost, FailsFsync: [3]wire.Ino{1, 1, 2}})
+	l.Add(Entry{What: wire.OpSetattr.String(), Cause: ErrLost, FailsFsync: [3]wire.Ino{3}})
 	l.Emptied(2)
-	if dir, file := l.Unreported(1, older), l.Unreported(2, older); dir == nil || file != nil {
-		t.Errorf("the directory has %v, and the file %v", dir, file)
+	l.Emptied(3)
+	if dir, file, chmod := l.Unreported(1, older), l.Unreported(2, older), l.Unreported(3, older); dir == nil || file != nil || chmod == nil {
+		t.Errorf("the directory has %v, the file %v, and a file with a lost chmod %v", dir, file, chmod)
 	}
 }
 

@@ -18,32 +18,25 @@ const maxToldFiles = 1 << 18
 type Namesake struct {
 	Ino, Dir wire.Ino
 	Name     string
-	Path     string
 	Born     wire.Time
-	ReadOnly bool // it is no directory, and the caller cannot have written through this descriptor
+	IsDir    bool
+	ReadOnly bool // the caller cannot have written through this descriptor
 }
 
 // namesakes is guarded by the ledger's lock. A successor tells all files again.
 type namesakes struct {
 	latestOfSession map[uint32]*record  // among the losses that may have changed where a path leads
-	latestAtPath    map[string]*record  // among those of new names
 	told            map[wire.Ino]uint64 // the latest loss at the time when an fsync of the file failed
 }
 
 func (n *namesakes) index(r *record) {
-	if !r.FailsSyncs || !r.mayRedirectPaths() {
+	if !r.FailsSyncs || r.By.Session == 0 || !r.mayRedirectPaths() {
 		return
 	}
 	if n.latestOfSession == nil {
 		n.latestOfSession = map[uint32]*record{}
-		n.latestAtPath = map[string]*record{}
 	}
-	if r.By.Session != 0 {
-		n.latestOfSession[r.By.Session] = r
-	}
-	if r.addsName() {
-		n.latestAtPath[r.path] = r
-	}
+	n.latestOfSession[r.By.Session] = r
 }
 
 func (n *namesakes) tell(ino wire.Ino, upTo uint64) {
@@ -77,16 +70,13 @@ func (l *Ledger) Displaced(f Namesake, caller author.Author) error {
 func (l *Ledger) displacedBy(f Namesake, caller author.Author) *record {
 	born := time.Unix(f.Born.Sec, int64(f.Born.Nsec)).UnixNano()
 	isUntold := func(r *record) bool { return r != nil && l.namesakes.told[f.Ino] < r.Number }
-	isOfRunningSession := func(r *record) bool {
-		return isUntold(r) && r.FailsSyncs && !r.SessionEnded && r.By.Session == caller.Session
-	}
-	// Any directory or link on the path may have been lost, so the author's session doubts every older file.
-	if r := l.namesakes.latestOfSession[caller.Session]; isOfRunningSession(r) && f.ReadOnly && born < r.UnixNs {
-		return r
-	}
-	// The session may have made the path again without knowing, as `mkdir -p` and `>>` do.
-	if r := l.namesakes.latestAtPath[f.Path]; isOfRunningSession(r) && (born < r.UnixNs || !r.ToldUser) {
-		return r
+	// Any directory or link on the path may have been lost, so the author's session doubts every older file. It may also
+	// have made the path again, as `mkdir -p` and `>>` do, so it doubts any other until it has heard of the loss.
+	if r := l.namesakes.latestOfSession[caller.Session]; isUntold(r) && f.ReadOnly && r.FailsSyncs && !r.SessionEnded {
+		if born < r.UnixNs && !f.IsDir || !r.ToldUser && !r.toldByName {
+			r.toldByName = r.toldByName || !f.IsDir // SQLite ignores the error of a directory
+			return r
+		}
 	}
 	for _, r := range l.unreported[f.Dir] {
 		if isUntold(r) && born < r.UnixNs && r.mayHaveNamed(f, caller) {
