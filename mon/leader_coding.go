@@ -51,6 +51,7 @@ func (l *Leader) CheckShards(c Change) error {
 	case *OSDRemove:
 		osds = []wire.OSDID{c.ID}
 		givenUp = c.ID
+		advice += "; if the disk is dead, start its OSD on an empty one"
 	case *ServerRemove:
 		osds = l.state.osdsOf(c.Name)
 		if err := l.checkNotAwaited(osds); err != nil {

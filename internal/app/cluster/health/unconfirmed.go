@@ -84,6 +84,7 @@ func (s *Status) addStanding(pg string, cfg clustermap.PGConfig, r standing) {
 	case !r.Distrusted || len(r.NewerOn) > 0:
 	case len(awaited) == 0 && cfg.NeedsFormer():
 		do := fmt.Sprintf("`capstan pg revive all osd.%d --yes` goes on with the older copy, and lists the files to check", cfg.Primary)
+		do += "; if that is metadata, run `capstan fsck --repair` before users change anything"
 		s.warnFirst(warn("PG_OUTDATED", subject, do,
 			"pg %s: the disk of osd.%d has forgotten acknowledged writes, and the OSDs that may have had them are gone", pg, cfg.Primary))
 	case len(awaited) > 0:
