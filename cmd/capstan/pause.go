@@ -14,13 +14,13 @@ const timeToStop = 10 * time.Second
 
 // warnAndPause warns of a step that cannot be undone and may be a slip. In the foreground of a terminal it then
 // leaves time for Ctrl-C. It asks nothing, since a script may run at a terminal too.
-func warnAndPause(cmd *cobra.Command, harm, toSkip string) error {
+func warnAndPause(cmd *cobra.Command, harm, toSkip string) (err error) {
 	warnf(cmd, "%s", harm)
 	terminal, noTerminal := os.OpenFile("/dev/tty", os.O_WRONLY, 0) // the output may go through tee
 	if noTerminal != nil {
 		return nil
 	}
-	defer terminal.Close()
+	defer func() { err = errors.Join(err, terminal.Close()) }()
 	if !isInForeground(terminal) && os.Getenv("SUDO_USER") == "" { // sudo runs a piped command in the background, and relays Ctrl-C
 		return nil
 	}

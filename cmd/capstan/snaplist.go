@@ -203,8 +203,10 @@ func sampleDirectories(path string, owners map[[2]uint32]bool) (names []string) 
 	if err != nil {
 		return nil
 	}
-	defer dir.Close()
 	entries, _ := dir.Readdir(sample)
+	if dir.Close() != nil {
+		return nil
+	}
 	for _, e := range entries {
 		if st, ok := e.Sys().(*syscall.Stat_t); ok && e.IsDir() {
 			owners[[2]uint32{st.Uid, st.Gid}] = true
