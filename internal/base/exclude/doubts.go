@@ -2,11 +2,12 @@ package exclude
 
 import (
 	"fmt"
-	"os/user"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/capstan-fs/capstan/internal/base/accounts"
 )
 
 // Some exclusions can be read in another way, as `envs,*.keep` or the name of a list can. Each is also a valid
@@ -73,7 +74,7 @@ func doubtsAbout(rule *Rule) (doubts []doubt) {
 		if m := homeOfUser.FindStringSubmatch(choice); m != nil {
 			advice := fmt.Sprintf("nothing has expanded ~%s, so write the path", m[1])
 			home := m[1] + "/" + m[2]
-			if _, err := user.Lookup(m[1]); err != nil { // as in ~snapshot, it may be a name that any user could make
+			if _, err := accounts.Users().ID(m[1]); err != nil { // as in ~snapshot, it may be a name that any user could make
 				home = "/" + home
 			}
 			doubts = append(doubts, doubt{patterns: []string{home}, inChoice: len(choices) > 1, advice: advice})

@@ -17,14 +17,15 @@ import (
 // readDropIns adds the unit's further files of settings to its environment. It returns the first slip by which
 // systemd would drop one of the job's settings. Lines that concern other programs are left alone.
 func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
+	slip = u.readIntents(jobFile)
 	for _, path := range u.dropIns {
-		slip = cmp.Or(slip, withText(u, path, filepath.Dir(path), s.checkDropIn))
+		slip = cmp.Or(slip, withText(path, s.checkDropIn))
 	}
 	for _, pattern := range u.environmentFiles {
 		paths, err := filepath.Glob(pattern)
 		slip = cmp.Or(slip, err)
 		for _, path := range slices.DeleteFunc(paths, func(path string) bool { return path == jobFile }) {
-			slip = cmp.Or(slip, withText(u, path, "", func(text string) error { return s.addFile(u, text) }))
+			slip = cmp.Or(slip, withText(path, func(text string) error { return s.addFile(u, text) }))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(u.environment)) {
@@ -40,7 +41,7 @@ func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 	return slip
 }
 
-func withText(u *Unit, path, directory string, use func(text string) error) error {
+func withText(path string, use func(text string) error) error {
 	text, err := smallfile.Read(path, maxMiB)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -48,7 +49,6 @@ func withText(u *Unit, path, directory string, use func(text string) error) erro
 	if err != nil {
 		return err
 	}
-	u.intents = append(u.intents, intentOf(path, directory, string(text)))
 	if err := use(string(text)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}

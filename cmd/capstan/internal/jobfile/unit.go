@@ -25,7 +25,8 @@ type Unit struct {
 	start       []string // the words of ExecStart
 
 	dropIns, environmentFiles []string
-	slip                      error // in those, by which systemd drops a setting
+	hidden                    []string // drop-ins for all jobs, whose names the job's own have too
+	slip                      error    // in those, by which systemd drops a setting
 	intents                   []intent
 }
 
@@ -62,13 +63,24 @@ func (u *Unit) addUnloaded(units ...string) {
 		dir := "/etc/systemd/system/" + unit + ".d"
 		entries, _ := os.ReadDir(dir) // most units have none
 		for _, e := range entries {
-			hasName := func(path string) bool { return filepath.Base(path) == e.Name() }
-			if strings.HasSuffix(e.Name(), ".conf") && e.Name()[0] != '.' && !slices.ContainsFunc(u.dropIns, hasName) {
-				u.dropIns = append(u.dropIns, filepath.Join(dir, e.Name()))
+			path := filepath.Join(dir, e.Name())
+			i := slices.IndexFunc(u.dropIns, func(loaded string) bool { return filepath.Base(loaded) == e.Name() })
+			switch {
+			case !strings.HasSuffix(e.Name(), ".conf") || e.Name()[0] == '.':
+			case i < 0:
+				u.dropIns = append(u.dropIns, path)
+			case u.dropIns[i] != path && !isMask(u.dropIns[i]):
+				u.hidden = append(u.hidden, path)
 			}
 		}
 	}
 	slices.SortStableFunc(u.dropIns, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
+}
+
+// isMask reports whether a drop-in is empty or a link to /dev/null, which hides another on purpose.
+func isMask(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Size() == 0
 }
 
 // parseUnit reads the output of `systemctl show`.
