@@ -210,6 +210,9 @@ func (h *Handle) FsyncError(o *op.Op) error {
 		h.saved.ErrorsSeen = h.errorsSeen
 	}
 	losses.Fsynced(in.Ino, o.Intent().By)
+	if !in.IsDir() {
+		losses.FileFailed(o.Intent().By)
+	}
 	if h.refusal() == nil && h.wasWriting() { // the program can repair the file through this handle
 		losses.Told(in.Ino, h.opener)
 	}

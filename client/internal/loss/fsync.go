@@ -57,8 +57,15 @@ func (l *Ledger) Closed(ino wire.Ino) (fails bool) {
 func (l *Ledger) Emptied(ino wire.Ino) {
 	l.trust(ino)
 	l.endUnreported(ino, func(r *record) bool {
+		r.outlivesContents = true
 		return r.what() == Data || r.what() == Attrs || r.what() == wire.OpRename.String()
 	})
+}
+
+// RenameFailed records that a loss has kept a file from replacing another. If the file has been emptied, only
+// attributes are missing, and that one failure tells of them. Otherwise a job with a fixed temporary name would never recover.
+func (l *Ledger) RenameFailed(ino wire.Ino) {
+	l.endUnreported(ino, func(r *record) bool { return r.outlivesContents })
 }
 
 func (l *Ledger) endUnreported(ino wire.Ino, match func(*record) bool) {

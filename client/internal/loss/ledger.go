@@ -46,7 +46,9 @@ type record struct {
 
 	// A successor tells these users again.
 	toldUsers, acceptingUsers []uint32
-	toldByName                bool // see Ledger.Displaced
+
+	toldByFile, toldByDirectory bool // an fsync of one has failed in the author's session; see Ledger.Displaced
+	outlivesContents            bool // its file has been emptied since
 
 	sessionsAtEnd sessions // that were running when the author's session had ended
 	toldSessions  map[uint32]bool

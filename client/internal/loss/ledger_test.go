@@ -154,12 +154,13 @@ func TestNewerFilesFailOneFsyncInTheSessionThatHasLostAName(t *testing.T) {
 	l := newLedger()
 	l.Add(Entry{What: wire.OpCreate.String(), Path: "/out/f", Cause: ErrLost, By: []author.Author{loser}, FailsSyncs: true})
 	var got []bool
-	for _, f := range []Namesake{{Ino: 6}, {Ino: 7, IsDir: true, ReadOnly: true}, {Ino: 8, ReadOnly: true}, {Ino: 9, ReadOnly: true}} {
+	for _, f := range []Namesake{{Ino: 6}, {Ino: 7, IsDir: true, ReadOnly: true}, {Ino: 5, IsDir: true, ReadOnly: true},
+		{Ino: 8, ReadOnly: true}, {Ino: 9, ReadOnly: true}} {
 		f.Born = wire.Time{Sec: 1 << 33}
 		got = append(got, l.Displaced(f, loser) != nil)
 	}
-	if !slices.Equal(got, []bool{false, true, true, false}) {
-		t.Errorf("a writer, a directory, the first file and the second: %v", got)
+	if !slices.Equal(got, []bool{false, true, false, true, false}) {
+		t.Errorf("a writer, two directories and two files: %v", got)
 	}
 }
 
@@ -171,6 +172,10 @@ func TestAFileThatIsWrittenAnewForgetsItsLostRename(t *testing.T) {
 	l.Emptied(3)
 	if dir, file, chmod := l.Unreported(1, older), l.Unreported(2, older), l.Unreported(3, older); dir == nil || file != nil || chmod == nil {
 		t.Errorf("the directory has %v, the file %v, and a file with a lost chmod %v", dir, file, chmod)
+	}
+	l.RenameFailed(3)
+	if err := l.Unreported(3, older); err != nil {
+		t.Errorf("the lost chmod fails a second rename: %v", err)
 	}
 }
 

@@ -55,6 +55,15 @@ func (l *Ledger) trust(ino wire.Ino) {
 	}
 }
 
+// FileFailed records that the fsync of a file has told a session of its losses so far.
+func (l *Ledger) FileFailed(caller author.Author) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r := l.namesakes.latestOfSession[caller.Session]; r != nil {
+		r.toldByFile = true
+	}
+}
+
 // Displaced returns the cause if the caller may take a file for one that is lost. It does so once for each file.
 func (l *Ledger) Displaced(f Namesake, caller author.Author) error {
 	l.mu.Lock()
@@ -73,8 +82,13 @@ func (l *Ledger) displacedBy(f Namesake, caller author.Author) *record {
 	// Any directory or link on the path may have been lost, so the author's session doubts every older file. It may also
 	// have made the path again, as `mkdir -p` and `>>` do, so it doubts any other until it has heard of the loss.
 	if r := l.namesakes.latestOfSession[caller.Session]; isUntold(r) && f.ReadOnly && r.FailsSyncs && !r.SessionEnded {
-		if born < r.UnixNs && !f.IsDir || !r.ToldUser && !r.toldByName {
-			r.toldByName = r.toldByName || !f.IsDir // SQLite ignores the error of a directory
+		hasHeard := r.toldByFile || r.toldSessions[caller.Session]
+		switch {
+		case f.IsDir && !hasHeard && !r.toldByDirectory:
+			r.toldByDirectory = true // which counts for no file, since SQLite ignores that error
+			return r
+		case !f.IsDir && (born < r.UnixNs || !hasHeard):
+			r.toldByFile = true
 			return r
 		}
 	}

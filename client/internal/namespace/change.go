@@ -220,7 +220,10 @@ func (n *Namespace) storeNamed(o *op.Op, dir *inode.Inode, name string) error {
 	if err := n.Data.Settle(o, in); err != nil {
 		return err
 	}
-	return in.Unreported()
+	if err = in.Unreported(); err != nil {
+		n.Env.Losses.RenameFailed(in.Ino)
+	}
+	return err
 }
 
 // errVanished: the file that a create has found was deleted before it could be opened.
