@@ -63,6 +63,12 @@ func (m *OSDMap) AllOlder(c PGConfig) bool {
 	return !slices.ContainsFunc(c.InSync, func(mb Member) bool { return !m.OSDs[mb.ID].Older })
 }
 
+// MayLackWrites reports whether the copy of an awaited OSD need not be the newest: its disk is older too, or a needed
+// member is gone.
+func (m *OSDMap) MayLackWrites(c PGConfig, id wire.OSDID) bool {
+	return m.OSDs[id].Older || slices.ContainsFunc(c.Former, func(f Former) bool { return f.Needed && m.StoreGone(f.Member) })
+}
+
 // LacksMark reports whether a PG whose members have restarted, and whose log ends at last, must be marked for a
 // former member. One whose store is gone matters only to older disks.
 func (m *OSDMap) LacksMark(c PGConfig, f Former, last wire.Version) bool {

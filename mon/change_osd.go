@@ -58,8 +58,9 @@ func (c *OSDBoot) apply(e *edit) error {
 		Total: c.Total, Used: c.Used, Reweight: crush.One}
 	if known {
 		o.Reweight = old.Reweight
-		o.Older = c.bootsOlder(e.old, old)
 	}
+	isShort := c.bootsShort(e.old)
+	o.Older = isShort || old.Older && old.UUID == c.UUID
 	m.OSDs[c.ID], m.Crush = o, cm
 	if err := m.Seal().CheckDraft(); err != nil {
 		if m.OSDs[c.ID], m.Crush = old, before; !known { // a Batch goes on with this draft
@@ -82,6 +83,9 @@ func (c *OSDBoot) apply(e *edit) error {
 			e.configure(pg, inSync, without(cfg.Learners, lost))
 		case cfg.Has(me) || cfg.HasLearner(me):
 			e.configure(pg, cfg.InSync, cfg.Learners) // a boot is a new interval (R2)
+		}
+		if isShort {
+			e.needLostDisk(pg, me)
 		}
 	}
 	return nil

@@ -81,8 +81,9 @@ func (c *PGCAS) applyToFormer(e *edit, cfg clustermap.PGConfig, byPrimary bool) 
 	return nil
 }
 
-// outdated reports whether a PG's primary has said that the operator must choose among its copies.
+// outdated reports whether the map or a PG's primary says that the operator must choose among its copies.
 func (l *Leader) outdated(pg wire.PGID) bool {
+	cfg := l.state.OSD.PGs[pg]
 	stat, reported := l.pgStats[pg]
-	return reported && stat.Interval == l.state.OSD.PGs[pg].Interval && (len(stat.NewerOn) > 0 || stat.Distrusted)
+	return cfg.NeedsFormer() || reported && stat.Interval == cfg.Interval && (len(stat.NewerOn) > 0 || stat.Distrusted)
 }

@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -27,7 +28,7 @@ type storeProgress struct {
 // progressTable is in no map, since it changes with every write. It is never changed in place.
 type progressTable struct {
 	_msgpack struct{}        `msgpack:",as_array"`
-	Stores   []storeProgress // ordered by ID
+	Stores   []storeProgress // ordered by ID and UUID
 }
 
 func (t *progressTable) all() []storeProgress {
@@ -37,37 +38,60 @@ func (t *progressTable) all() []storeProgress {
 	return t.Stores
 }
 
-func compareProgress(p storeProgress, id wire.OSDID) int { return cmp.Compare(p.Store.ID, id) }
+func compareProgress(p storeProgress, store clustermap.Member) int {
+	return cmp.Or(cmp.Compare(p.Store.ID, store.ID), bytes.Compare(p.Store.UUID[:], store.UUID[:]))
+}
 
 // of returns 0 for a store that has reported nothing.
 func (t *progressTable) of(store clustermap.Member) uint64 {
-	if i, found := slices.BinarySearchFunc(t.all(), store.ID, compareProgress); found && t.Stores[i].Store == store {
+	if i, found := slices.BinarySearchFunc(t.all(), store, compareProgress); found {
 		return t.Stores[i].Logged
 	}
 	return 0
 }
 
-// setProgress records a position, and drops the rows of stores that have left the map.
+// setProgress records a position. It drops the rows of the stores that are gone, unless a PG would take one back.
 func (e *edit) setProgress(store clustermap.Member, logged uint64) {
 	if e.progress == nil {
-		gone := func(p storeProgress) bool { return e.old.OSD.StoreGone(p.Store) }
-		e.progress = &progressTable{Stores: slices.DeleteFunc(slices.Clone(e.old.progress.all()), gone)}
+		m := e.old.OSD
+		isForgotten := func(p storeProgress) bool { return m.StoreGone(p.Store) && !isNamed(m, p.Store) }
+		e.progress = &progressTable{Stores: slices.DeleteFunc(slices.Clone(e.old.progress.all()), isForgotten)}
 	}
 	row := storeProgress{Store: store, Logged: logged}
-	if i, found := slices.BinarySearchFunc(e.progress.Stores, store.ID, compareProgress); found {
+	if i, found := slices.BinarySearchFunc(e.progress.Stores, store, compareProgress); found {
 		e.progress.Stores[i] = row
 	} else {
 		e.progress.Stores = slices.Insert(e.progress.Stores, i, row)
 	}
 }
 
-// bootsOlder reports whether the OSD's disk lacks writes that it has made, or was found to at an earlier boot.
-func (c *OSDBoot) bootsOlder(s State, old clustermap.OSD) bool {
-	if old.UUID != c.UUID {
-		return false
+// isNamed reports whether a store is a present or former member of some PG.
+func isNamed(m *clustermap.OSDMap, store clustermap.Member) bool {
+	for _, cfg := range m.PGs {
+		if cfg.Has(store) || slices.ContainsFunc(cfg.Former, func(f clustermap.Former) bool { return f.Member == store }) {
+			return true
+		}
 	}
-	restarted := old.Instance != c.Instance
-	return old.Older || restarted && c.Logged != 0 && c.Logged < s.progress.of(clustermap.Member{ID: c.ID, UUID: c.UUID})
+	return false
+}
+
+// bootsShort reports whether the OSD's disk lacks writes that it has made.
+func (c *OSDBoot) bootsShort(s State) bool {
+	restarted := s.OSD.OSDs[c.ID].Instance != c.Instance
+	return restarted && c.Logged != 0 && c.Logged < s.progress.of(clustermap.Member{ID: c.ID, UUID: c.UUID})
+}
+
+// needLostDisk follows the boot of an older disk. If the members of a PG could take writes by themselves and are
+// all older, only the disk that the image has replaced had everything. It becomes a needed member that is gone.
+func (e *edit) needLostDisk(pg wire.PGID, booted clustermap.Member) {
+	m := e.osdMap()
+	cfg := m.PGs[pg]
+	if !cfg.Has(booted) || !m.AllOlder(cfg) || len(cfg.InSync) < m.Pools[pg.Pool].MinSize || cfg.NeedsFormer() {
+		return
+	}
+	lost := clustermap.Former{Member: clustermap.Member{ID: booted.ID}, Since: cfg.Interval, Needed: true}
+	cfg.Former = append(slices.Clone(cfg.Former[max(len(cfg.Former)+1-clustermap.MaxFormer, 0):]), lost)
+	m.SetPG(pg, cfg)
 }
 
 // osdProgress is what one life of an OSD has reported.

@@ -158,3 +158,37 @@ func TestAnOlderDiskNeedsMembersThatWereReplacedBeforeItsBoot(t *testing.T) {
 		}
 	}
 }
+
+func TestAnImageIsNoticedAfterItsOSDHasRunOnAnEmptyDisk(t *testing.T) {
+	w := lastMember(t, &Finalize{Level7: true})
+	report := func(logged uint64) {
+		w.do(&recordProgress{OSDs: []osdProgress{{Instance: w.s.OSD.OSDs[0].Instance, Logged: logged}}})
+	}
+	report(100)
+	w.do(bootOf(0, 2, 2))
+	report(7)
+	image := bootOf(0, 1, 3)
+	image.Logged = 50
+	w.do(image)
+	if !w.s.OSD.OSDs[0].Older {
+		t.Error("the image passes for the current disk")
+	}
+}
+
+func TestAPGWhoseReplicasAreAllOlderNeedsARevival(t *testing.T) {
+	w := newWorld(t, 3)
+	w.do(&Finalize{Level7: true})
+	for id := range 3 {
+		if w.cfg().NeedsFormer() {
+			t.Fatalf("with %d older disks: %+v", id, w.cfg())
+		}
+		w.do(&recordProgress{OSDs: []osdProgress{{Instance: w.s.OSD.OSDs[wire.OSDID(id)].Instance, ID: wire.OSDID(id), Logged: 100}}})
+		image := bootOf(id, 1, 2)
+		image.Logged = 50
+		w.do(image)
+	}
+	w.wantAwaited()
+	if !w.cfg().NeedsFormer() {
+		t.Errorf("the PG goes on in silence: %+v", w.cfg())
+	}
+}

@@ -98,7 +98,7 @@ func findCopies(ctx context.Context, e *connect.Env, m *monc.Client, self wire.I
 	}
 	id := om.PGIDs()[i]
 	cfg := om.PGs[id]
-	c := &PGCopies{PG: pg, id: id, Lost: om.Lost(cfg), Outdated: report.outdated(), InSync: cfg.InSync, Copies: []PGCopy{}}
+	c := &PGCopies{PG: pg, id: id, Lost: om.Lost(cfg), Outdated: report.outdated() || cfg.NeedsFormer(), InSync: cfg.InSync, Copies: []PGCopy{}}
 	c.metadata = id.Pool == m.FSMap().MetaPool
 	for _, o := range om.OSDIDs() {
 		d := om.OSDs[o]

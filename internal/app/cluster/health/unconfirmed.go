@@ -62,6 +62,8 @@ func endOfWait(id wire.OSDID) string {
 	return fmt.Sprintf("keep the disk of osd.%[1]d, and start it; if that disk is dead, `capstan osd rm %[1]d --force` ends the wait", id)
 }
 
+const afterOlderMetadata = "; if that is metadata, run `capstan fsck --repair` before users change anything"
+
 // standing is what a row of "pg dump" says about the age of a PG's copies.
 type standing struct {
 	State      string
@@ -84,7 +86,7 @@ func (s *Status) addStanding(pg string, cfg clustermap.PGConfig, r standing) {
 	case !r.Distrusted || len(r.NewerOn) > 0:
 	case len(awaited) == 0 && cfg.NeedsFormer():
 		do := fmt.Sprintf("`capstan pg revive all osd.%d --yes` goes on with the older copy, and lists the files to check", cfg.Primary)
-		do += "; if that is metadata, run `capstan fsck --repair` before users change anything"
+		do += afterOlderMetadata
 		s.warnFirst(warn("PG_OUTDATED", subject, do,
 			"pg %s: the disk of osd.%d has forgotten acknowledged writes, and the OSDs that may have had them are gone", pg, cfg.Primary))
 	case len(awaited) > 0:
@@ -110,6 +112,9 @@ func chooseAmongCopies(om *clustermap.OSDMap, pg string, cfg clustermap.PGConfig
 	}
 	if id, is := om.AwaitedDown(cfg); is {
 		return fmt.Sprintf("osd.%d may have a still newer copy: %s", id, endOfWait(id))
+	}
+	if om.MayLackWrites(cfg, newest) {
+		choose += fmt.Sprintf("; the copy of osd.%d may lack writes too", newest) + afterOlderMetadata
 	}
 	return fmt.Sprintf("keep all disks; `capstan pg revive all osd.%d --yes` goes on with its copy wherever nothing has been written since; "+
 		"for a PG that it leaves out, %s", newest, choose)
