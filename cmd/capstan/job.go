@@ -91,6 +91,10 @@ func (j *jobFlag) checkStartFlags() error {
 				name, jobfile.Options)
 		}
 	}
+	if j.spec.Unit.ExcludesMoreThan(os.Args) {
+		return fmt.Errorf("the unit's ExecStart has an exclusion that this command lacks: give it too, or move it to %s",
+			jobfile.Options)
+	}
 	return nil
 }
 

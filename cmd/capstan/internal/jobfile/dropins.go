@@ -12,15 +12,20 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/exclude"
 	"github.com/capstan-fs/capstan/internal/base/smallfile"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 // readDropIns adds the unit's further files of settings to its environment. It returns the first slip by which
 // systemd would drop one of the job's settings. Lines that concern other programs are left alone.
 func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 	slip = u.readIntents(jobFile)
-	for _, path := range u.dropIns {
+	for _, path := range append([]string{u.fragment}, u.dropIns...) {
 		slip = cmp.Or(slip, withText(path, s.checkDropIn))
 	}
+	slip = cmp.Or(slip, withText(jobFile, func(text string) error {
+		s.addCommandVariables(u, text)
+		return nil
+	}))
 	for _, pattern := range u.environmentFiles {
 		paths, err := filepath.Glob(pattern)
 		slip = cmp.Or(slip, err)
@@ -32,6 +37,9 @@ func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 		if name != Options && !u.uses[name] && looksLikeOptions(name, u.environment[name]) {
 			slip = cmp.Or(slip, fmt.Errorf("a drop-in of the unit sets %s, which nothing reads: call it %s", name, Options))
 		}
+		if err := checkExpansions(u.environment[name]); err != nil && slices.Contains(s.settings(), name) {
+			slip = cmp.Or(slip, fmt.Errorf("a drop-in of the unit sets %s: %w", name, err))
+		}
 		for _, meant := range s.settings() {
 			if !u.uses[name] && !slices.Contains(s.settings(), name) && exclude.IsSlipFor(name, meant) {
 				slip = cmp.Or(slip, fmt.Errorf("a drop-in of the unit sets %s, which nothing reads: call it %s", name, meant))
@@ -39,6 +47,16 @@ func (s Spec) readDropIns(u *Unit, jobFile string) (slip error) {
 		}
 	}
 	return slip
+}
+
+// addCommandVariables takes from the job's file the variables that only the unit's commands use.
+func (s Spec) addCommandVariables(u *Unit, text string) {
+	settings, _ := parse(text) // Read reports the problems
+	for _, set := range settings {
+		if u.uses[set.name] && !slices.Contains(s.settings(), set.name) && !conf.IsVariable(set.name) {
+			u.environment[set.name] = set.value
+		}
+	}
 }
 
 func withText(path string, use func(text string) error) error {
@@ -94,6 +112,9 @@ func (s Spec) checkDropIn(text string) error {
 		for _, word := range words {
 			if strings.HasPrefix(word, "-") && strings.Contains(assignments, Options) {
 				return fmt.Errorf("systemd ignores %.80q: put all of %s=... in one pair of quotes", word, Options)
+			}
+			if slices.Contains(s.settings(), word) {
+				return fmt.Errorf("systemd ignores %s: write %[1]s=VALUE, without blanks", word)
 			}
 			name, value, _ := strings.Cut(word, "=")
 			if err := s.checkRepeated(seen, name, value); err != nil {

@@ -192,6 +192,9 @@ func (s Spec) merge(settings []setting, getenv func(string) string) (values map[
 // conflicts reports whether a line would replace an inherited value that somebody has chosen for this job.
 func (s Spec) conflicts(set setting, inherited string) bool {
 	isDefault := func(f Flag) bool { return f.Setting == set.name && f.Default == inherited }
+	if set.name == Options && s.Unit.yieldsOptions(inherited) {
+		return false
+	}
 	matters := slices.Contains(s.settings(), set.name) || conf.IsVariable(set.name)
 	return matters && inherited != "" && inherited != set.value && !slices.ContainsFunc(s.Flags, isDefault)
 }
@@ -212,9 +215,13 @@ func (s Spec) checkLine(set setting, earlier map[string]setting) error {
 			return fmt.Errorf("$%s is not expanded in this file: write its value", used[1])
 		}
 	}
-	for _, m := range expansion.FindAllStringSubmatch(set.value, -1) {
+	return checkExpansions(set.value)
+}
+
+func checkExpansions(value string) error {
+	for _, m := range expansion.FindAllStringSubmatch(value, -1) {
 		if text := cmp.Or(m[1], m[2]); !ofWindows.MatchString(text) {
-			return fmt.Errorf("%s is not expanded in this file: write its value, or [$] for that character in a pattern", text)
+			return fmt.Errorf("%s is not expanded here: write its value, or [$] for that character in a pattern", text)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package jobfile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +23,9 @@ type Unit struct {
 	environment map[string]string
 	uses        map[string]bool // the variables in its commands
 	directory   string
-	start       []string // the words of ExecStart
+	commands    [][]string // the words of each ExecStart
 
+	instance, fragment        string // the job's name, and the unit's own file
 	dropIns, environmentFiles []string
 	hidden                    []string // drop-ins for all jobs, whose names the job's own have too
 	slip                      error    // in those, by which systemd drops a setting
@@ -43,7 +45,7 @@ func (s Spec) AskSystemd(ctx context.Context, job string) (Unit, error) {
 	ctx, cancel := context.WithTimeout(ctx, askFor)
 	defer cancel()
 	name := fmt.Sprintf("capstan-%s@%s.service", s.Verb, job)
-	const properties = "Environment,EnvironmentFiles,DropInPaths,WorkingDirectory," +
+	const properties = "Environment,EnvironmentFiles,FragmentPath,DropInPaths,WorkingDirectory," +
 		"ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost"
 	out, err := exec.CommandContext(ctx, "systemctl", "show", "--property", properties, "--", name).Output()
 	if err != nil {
@@ -51,6 +53,7 @@ func (s Spec) AskSystemd(ctx context.Context, job string) (Unit, error) {
 	}
 	unit, err := parseUnit(string(out))
 	if err == nil {
+		unit.instance = job
 		unit.addUnloaded(fmt.Sprintf("capstan-%s@.service", s.Verb), name)
 		unit.slip = s.readDropIns(&unit, file)
 	}
@@ -105,10 +108,12 @@ func parseUnit(text string) (Unit, error) {
 			if u.dropIns, err = splitWords(value); err != nil {
 				return Unit{}, fmt.Errorf("the unit's drop-ins: %w", err)
 			}
+		case "FragmentPath":
+			u.fragment = value
 		case "WorkingDirectory":
 			u.directory = strings.TrimPrefix(value, "!")
 		case "ExecStart":
-			u.start = append(u.start, strings.Fields(value)...)
+			u.commands = append(u.commands, strings.Fields(value))
 			fallthrough
 		default:
 			for _, used := range reference.FindAllStringSubmatch(value, -1) {
@@ -119,9 +124,30 @@ func parseUnit(text string) (Unit, error) {
 	return u, nil
 }
 
+// start returns the words of the command that runs the job, with its variables expanded. The job reads Options itself.
+func (u Unit) start() []string {
+	words := slices.Concat(u.commands...)
+	for _, command := range u.commands {
+		if slices.ContainsFunc(command, func(word string) bool { return word == "--job" || strings.HasPrefix(word, "--job=") }) {
+			words = command
+			break
+		}
+	}
+	return u.expand(words)
+}
+
+func (u Unit) expand(words []string) []string {
+	return strings.Fields(os.Expand(strings.Join(words, " "), func(name string) string {
+		if name == Options {
+			return ""
+		}
+		return cmp.Or(u.environment[name], "$"+name)
+	}))
+}
+
 // StartFlags lists the long flags of the unit's command, without their dashes and values.
 func (u Unit) StartFlags() (names []string) {
-	for _, word := range u.start {
+	for _, word := range u.start() {
 		if flag, isFlag := strings.CutPrefix(word, "--"); isFlag {
 			name, _, _ := strings.Cut(flag, "=")
 			names = append(names, name)
