@@ -100,9 +100,13 @@ func (f finishing) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.
 }
 
 // CopyFileRange gives up if a part was written, and the process died before it had counted that part.
-func (f finishing) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
+func (f finishing) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
 	if _, p := f.dev.cancel(in.Unique); p.Stage == mountstate.Written {
 		p.Stage = mountstate.Storing
 	}
-	return f.fileSystem.CopyFileRange(cancel, in)
+	from, to := f.fhs.get(in.FhIn), f.fhs.get(in.FhOut)
+	if from == nil || to == nil {
+		return 0, fuse.EBADF
+	}
+	return f.copyRange(in, from, to)
 }

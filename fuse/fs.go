@@ -333,7 +333,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 	if err != nil {
 		return status(err)
 	}
-	out.Fh = fs.addHandle(&in.InHeader, f)
+	out.Fh = fs.addHandle(&in.InHeader, f, in.Flags)
 	fs.opened(out.Fh, in.Flags)
 	out.OpenFlags = openFlags(f, in.Flags)
 	return fuse.OK
@@ -426,7 +426,11 @@ func (fs *fileSystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fu
 		return fuse.EBADF
 	}
 	k := fs.caller(&in.InHeader)
-	return status(fs.c.Fallocate(&k, h.f, in.Offset, in.Length, in.Mode))
+	err := fs.c.Fallocate(&k, h.f, in.Offset, in.Length, in.Mode)
+	if err == nil && h.syncs {
+		err = fs.c.Fsync(&k, h.f)
+	}
+	return status(err)
 }
 
 // CopyFileRange copies without handing the bytes to the kernel, which has written its dirty
@@ -439,6 +443,13 @@ func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRan
 	if in.Flags != 0 {
 		return 0, fuse.EINVAL
 	}
+	if to.syncs || to.inherited { // the kernel then copies with WRITEs, which carry the flags of the open file
+		return 0, fuse.ENOTSUP
+	}
+	return fs.copyRange(in, from, to)
+}
+
+func (fs *fileSystem) copyRange(in *fuse.CopyFileRangeIn, from, to *handle) (uint32, fuse.Status) {
 	k := fs.caller(&in.InHeader)
 	fs.handleRead(from)
 	n, err := fs.c.CopyRange(&k, from.f, in.OffIn, to.f, in.OffOut, in.Len)
@@ -459,7 +470,7 @@ func (fs *fileSystem) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse
 	if err != nil {
 		return status(err)
 	}
-	out.Fh = fs.addHandle(&in.InHeader, f)
+	out.Fh = fs.addHandle(&in.InHeader, f, in.Flags)
 	return fuse.OK
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/base/ino32"
@@ -14,11 +15,13 @@ import (
 
 // handle is one open file of the kernel.
 type handle struct {
-	f      *client.File
-	fh     uint64
-	table  *handles
-	opener uint32      // the thread; 0 after a takeover
-	reads  atomic.Bool // it is open for reading, without O_NOATIME
+	f         *client.File
+	fh        uint64
+	table     *handles
+	opener    uint32      // the thread; 0 after a takeover
+	reads     atomic.Bool // it is open for reading, without O_NOATIME
+	inherited bool        // from the previous process
+	syncs     bool        // it was opened with O_SYNC or O_DSYNC; not known after a takeover
 
 	offsets *ino32.Offsets // of a directory, with the option ino32
 
@@ -50,10 +53,11 @@ type handles struct {
 	savedOwners *mountstate.Table[mountstate.LockOwner]
 }
 
-func (fs *fileSystem) addHandle(open *fuse.InHeader, f *client.File) uint64 {
+func (fs *fileSystem) addHandle(open *fuse.InHeader, f *client.File, flags uint32) uint64 {
 	fs.c.SaveFile(f, open.Unique)
 	h := fs.fhs.add(open.Unique, f)
 	h.opener = open.Pid
+	h.syncs = flags&unix.O_DSYNC != 0
 	return h.fh
 }
 

@@ -84,7 +84,7 @@ func (fs *fileSystem) created(in *fuse.CreateIn, name string, e client.Entry, f 
 	if st := fs.made(h, name, e, err, &out.EntryOut); st != fuse.OK {
 		return st
 	}
-	out.Fh = fs.addHandle(h, f)
+	out.Fh = fs.addHandle(h, f, in.Flags)
 	if name != "" {
 		fs.trustCreated(h, e.Ino, &out.EntryOut)
 	}

@@ -88,6 +88,7 @@ func (fs *fileSystem) restore(state *mountstate.State, sessions *client.Resumpti
 	for fh, f := range sessions.Files() {
 		h := fs.fhs.add(fh, f)
 		h.closed = true // it may be
+		h.inherited = true
 		h.reads.Store(true)
 	}
 	restoreFlock := func(owner uint64, flock bool) {

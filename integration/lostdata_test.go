@@ -236,3 +236,43 @@ func TestNoSyncVouchesForTheMappingOfADaemon(t *testing.T) {
 	userShell(t, s.mnt, "2002")("capstan sync .", "ok")
 	c.Must("lost", "--accept", s.mnt)
 }
+
+func TestCopyToASynchronousDescriptorIsDurable(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart", "--dirty-expire", "1m")}
+	sh(t, s.mnt, "seq 9999 >original; sync original")
+	from, to := openUntilEnd(t, s.mnt+"/original", os.O_RDONLY), openUntilEnd(t, s.mnt+"/copy", os.O_WRONLY|os.O_SYNC)
+	for _, opener := range []string{"this process", "the previous process"} {
+		before := writeStats(t, s.mnt)
+		_, err := unix.CopyFileRange(int(from.Fd()), new(int64), int(to.Fd()), nil, 40_000, 0)
+		must(t, err)
+		copied := writeStats(t, s.mnt)
+		must(t, to.Sync())
+		if synced := writeStats(t, s.mnt); copied.Flights == before.Flights || synced.Flights != copied.Flights {
+			t.Errorf("opened by %s: %d flights before the copy, %d after it, and %d after an fsync",
+				opener, before.Flights, copied.Flights, synced.Flights)
+		}
+		s.takeOver(t)
+	}
+}
+
+func TestAReturnWritesNoOldStoresIntoARewrittenFile(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
+	a, b := c.Mount(), c.Mount()
+	const size = 200_000
+	f, err := os.Create(a + "/f")
+	must(t, err)
+	defer func() { t.Logf("close after the loss: %v", f.Close()) }()
+	must(t, errors.Join(f.Truncate(size), f.Sync()))
+	pages, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	pid := server(t, c, a) // before the stores, since a child's close would write them back
+	copy(pages[8192:], "stores")
+	stopProcess(t, pid)
+	rewritten := strings.Repeat("n", size)
+	must(t, errors.Join(os.WriteFile(b+"/f", []byte(rewritten), 0o644), unix.Kill(pid, unix.SIGCONT), unix.Munmap(pages)))
+	expectErrno(t, "fsync after the return", f.Sync(), unix.EIO)
+	if got, err := os.ReadFile(b + "/f"); err != nil || string(got) != rewritten {
+		t.Errorf("%d bytes of the rewritten file are left: %v", strings.Count(string(got), "n"), err)
+	}
+}

@@ -209,8 +209,10 @@ func (h *Handle) FsyncError(o *op.Op) error {
 	if h.saved != nil {
 		h.saved.ErrorsSeen = h.errorsSeen
 	}
-	losses.Fsynced(in.Ino, o.Intent().By)
-	if !in.IsDir() {
+	if in.IsDir() {
+		losses.Reported(in.Ino)
+	} else {
+		losses.Fsynced(in.Ino, o.Intent().By)
 		losses.FileFailed(o.Intent().By)
 	}
 	if h.refusal() == nil && h.wasWriting() { // the program can repair the file through this handle

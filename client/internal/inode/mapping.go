@@ -74,6 +74,12 @@ func (m *Mapping) NoteBaseless() { m.baseless, m.baselessLife = m.fills, m.Inode
 // LoseBaseless records that Fb is given up although such pages may remain.
 func (m *Mapping) LoseBaseless() { m.baselessLife = 0 }
 
+// LosePages makes the write-back of the kernel's present pages fail. They belong to contents that are gone.
+func (m *Mapping) LosePages() {
+	m.Bases.Clear()
+	m.baseless, m.baselessLife = m.fills, 0
+}
+
 // Lost reports whether pages without a base have outlived Fb.
 func (m *Mapping) Lost() bool {
 	return m.HasBaseless() && m.baselessLife != m.Inode.table.Sessions.Life

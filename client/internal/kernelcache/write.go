@@ -160,7 +160,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		return c.files.WritePages(o, in, data, off)
 	}
 	in.Use.NoteWrite(c.env.Now())
-	if err := m.AwaitFw(func() error { return c.need(o, in, caps.FileWr) }); err != nil {
+	if err := m.AwaitFw(func() error { return c.admitWriteBack(o, in) }); err != nil {
 		return err
 	}
 	if m.Lost() && !m.Bases.Covers(off, data) {
@@ -178,6 +178,18 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		m.Bases.WrittenBack(at, part)
 	}
 	return nil
+}
+
+// admitWriteBack waits for Fw, and for a reclaim, which may find that the pages belong to contents that are gone.
+func (c *Cache) admitWriteBack(o *op.Op, in *inode.Inode) error {
+	for {
+		if err := c.need(o, in, caps.FileWr); err != nil || !in.Stranded || c.inodes.Sessions.Reclaim == nil {
+			return err
+		}
+		if err := c.inodes.Sessions.AwaitReclaim(o); err != nil {
+			return err
+		}
+	}
 }
 
 // wroteBack counts a write-back. The first one shows that a program stores to a mapping, which the

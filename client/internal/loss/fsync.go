@@ -31,7 +31,7 @@ func (l *Ledger) Unreported(ino wire.Ino, born wire.Time) error {
 	return nil
 }
 
-// Fsynced records that an fsync of an inode has failed for a caller.
+// Fsynced records that an fsync of a file has failed for a caller.
 func (l *Ledger) Fsynced(ino wire.Ino, caller author.Author) {
 	l.trust(ino)
 	l.endUnreported(ino, func(r *record) bool {
@@ -39,6 +39,13 @@ func (l *Ledger) Fsynced(ino wire.Ino, caller author.Author) {
 		r.ToldUser = r.ToldUser || !r.Merged && r.author().Resembles(caller)
 		return true
 	})
+}
+
+// Reported ends the errors of an inode, but frees no sync. It follows a failure that the caller may ignore, as SQLite
+// does for the fsync of a directory, and the failed rename of an inode that has no fsync.
+func (l *Ledger) Reported(ino wire.Ino) {
+	l.trust(ino)
+	l.endUnreported(ino, func(*record) bool { return true })
 }
 
 // Closed reports whether the close of a handle must fail that was opened for writing after a loss. Only the

@@ -382,3 +382,16 @@ func TestALossOfRootFailsOneSyncOfEachRunningSession(t *testing.T) {
 	expectSync(t, "the second", l.Vouch(Asker{Author: caller}, true), false)
 	expectSync(t, "root's", l.Vouch(admin, true), true)
 }
+
+func TestAnErrorThatMayBeIgnoredFreesNoSync(t *testing.T) {
+	loser, end := startSession(t)
+	l := newLedger()
+	loseData(l, 7, loser)
+	l.Reported(7)
+	end()
+	l.Sweep()
+	if err := l.Unreported(7, older); err != nil {
+		t.Errorf("the inode still fails with %v", err)
+	}
+	expectSync(t, "the user's first sync", l.Vouch(user(1), true), true)
+}

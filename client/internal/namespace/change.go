@@ -220,8 +220,12 @@ func (n *Namespace) storeNamed(o *op.Op, dir *inode.Inode, name string) error {
 	if err := n.Data.Settle(o, in); err != nil {
 		return err
 	}
-	if err = in.Unreported(); err != nil {
+	switch err = in.Unreported(); {
+	case err == nil:
+	case in.IsFile() || in.IsDir():
 		n.Env.Losses.RenameFailed(in.Ino)
+	default:
+		n.Env.Losses.Reported(in.Ino)
 	}
 	return err
 }

@@ -96,6 +96,10 @@ func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
 	if err == nil && (f.baseless || f.in.TruncSeq != f.truncSeq) {
 		err = r.claim(o, f, nil)
 	}
+	if m := f.in.Mapping; err != nil && m != nil && f.in.TruncSeq != f.truncSeq && !r.over() {
+		m.LosePages()
+		f.in.Save()
+	}
 	if (err != nil && !f.discarded || f.deletedByOthers()) && !r.over() {
 		r.protectFrom(beforeAll)
 	}
