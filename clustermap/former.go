@@ -64,9 +64,10 @@ func (m *OSDMap) AllOlder(c PGConfig) bool {
 }
 
 // MayLackWrites reports whether the copy of an awaited OSD need not be the newest: its disk is older too, or a needed
-// member is gone.
+// member that has left after it is gone.
 func (m *OSDMap) MayLackWrites(c PGConfig, id wire.OSDID) bool {
-	return m.OSDs[id].Older || slices.ContainsFunc(c.Former, func(f Former) bool { return f.Needed && m.StoreGone(f.Member) })
+	i := slices.IndexFunc(c.Former, func(f Former) bool { return f.Member.ID == id && !m.StoreGone(f.Member) })
+	return m.OSDs[id].Older || slices.ContainsFunc(c.Former[i+1:], func(f Former) bool { return f.Needed && m.StoreGone(f.Member) })
 }
 
 // LacksMark reports whether a PG whose members have restarted, and whose log ends at last, must be marked for a

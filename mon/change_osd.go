@@ -70,6 +70,9 @@ func (c *OSDBoot) apply(e *edit) error {
 	}
 	lost := clustermap.Member{ID: c.ID, UUID: old.UUID}
 	me := clustermap.Member{ID: c.ID, UUID: c.UUID}
+	if isShort {
+		e.noteFork(me)
+	}
 	for _, pg := range pgsOf(e.old.OSD, c.ID) {
 		cfg := e.old.OSD.PGs[pg]
 		switch {

@@ -65,9 +65,14 @@ func (c *PGCAS) applyToFormer(e *edit, cfg clustermap.PGConfig, byPrimary bool) 
 			f.Had = *c.Alone
 			f.Needed = f.Needed || m.AllOlder(cfg)
 		}
-		if !slices.Contains(c.Compared, f.Member) {
+		switch {
+		case !slices.Contains(c.Compared, f.Member):
 			former = append(former, f)
-		} else if f.Needed && !m.OSDs[f.Member.ID].Older { // it has all that those have who left before it
+		case !f.Needed:
+		case m.OSDs[f.Member.ID].Older: // only the disk that its image has replaced could answer
+			f.Member.UUID = wire.UUID{}
+			former = append(former, f)
+		default: // it has all that those have who left before it
 			for i := range former {
 				former[i].Needed = false
 			}

@@ -282,7 +282,7 @@ func (l *Leader) message(ev Message) {
 		if l.state.keepsFormer() {
 			l.recordProgressBefore(m)
 		} else {
-			boot.Logged = 0 // older monitors could not read it
+			boot.Logged, boot.Saved = 0, 0 // older monitors could not read them
 		}
 		ask(boot, func(s State, err error) wire.Message {
 			errno, text := errnoOf(err)

@@ -23,6 +23,9 @@ type storeProgress struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Store    clustermap.Member
 	Logged   uint64
+	// Forked is the epoch in which the store last booted from an older disk. The history that it has left behind
+	// may have a longer log, but has no such map.
+	Forked wire.Epoch
 }
 
 // progressTable is in no map, since it changes with every write. It is never changed in place.
@@ -42,23 +45,22 @@ func compareProgress(p storeProgress, store clustermap.Member) int {
 	return cmp.Or(cmp.Compare(p.Store.ID, store.ID), bytes.Compare(p.Store.UUID[:], store.UUID[:]))
 }
 
-// of returns 0 for a store that has reported nothing.
-func (t *progressTable) of(store clustermap.Member) uint64 {
+// of returns a row of zeros for a store that has reported nothing.
+func (t *progressTable) of(store clustermap.Member) storeProgress {
 	if i, found := slices.BinarySearchFunc(t.all(), store, compareProgress); found {
-		return t.Stores[i].Logged
+		return t.Stores[i]
 	}
-	return 0
+	return storeProgress{Store: store}
 }
 
-// setProgress records a position. It drops the rows of the stores that are gone, unless a PG would take one back.
-func (e *edit) setProgress(store clustermap.Member, logged uint64) {
+// setProgress records a row. It drops the rows of the stores that are gone, unless a PG would take one back.
+func (e *edit) setProgress(row storeProgress) {
 	if e.progress == nil {
 		m := e.old.OSD
 		isForgotten := func(p storeProgress) bool { return m.StoreGone(p.Store) && !isNamed(m, p.Store) }
 		e.progress = &progressTable{Stores: slices.DeleteFunc(slices.Clone(e.old.progress.all()), isForgotten)}
 	}
-	row := storeProgress{Store: store, Logged: logged}
-	if i, found := slices.BinarySearchFunc(e.progress.Stores, store, compareProgress); found {
+	if i, found := slices.BinarySearchFunc(e.progress.Stores, row.Store, compareProgress); found {
 		e.progress.Stores[i] = row
 	} else {
 		e.progress.Stores = slices.Insert(e.progress.Stores, i, row)
@@ -78,7 +80,20 @@ func isNamed(m *clustermap.OSDMap, store clustermap.Member) bool {
 // bootsShort reports whether the OSD's disk lacks writes that it has made.
 func (c *OSDBoot) bootsShort(s State) bool {
 	restarted := s.OSD.OSDs[c.ID].Instance != c.Instance
-	return restarted && c.Logged != 0 && c.Logged < s.progress.of(clustermap.Member{ID: c.ID, UUID: c.UUID})
+	known := s.progress.of(clustermap.Member{ID: c.ID, UUID: c.UUID})
+	return restarted && (c.Logged != 0 && c.Logged < known.Logged || c.Saved != 0 && c.Saved < known.Forked)
+}
+
+// progressOf returns a store's row as this edit has left it.
+func (e *edit) progressOf(store clustermap.Member) storeProgress {
+	return cmp.Or(e.progress, e.old.progress).of(store)
+}
+
+// noteFork follows the boot of an older disk.
+func (e *edit) noteFork(store clustermap.Member) {
+	row := e.progressOf(store)
+	row.Forked = e.osdMap().Epoch
+	e.setProgress(row)
 }
 
 // needLostDisk follows the boot of an older disk. If the members of a PG could take writes by themselves and are
@@ -118,7 +133,9 @@ func (c *recordProgress) apply(e *edit) error {
 		if o.Instance != p.Instance {
 			continue // it has restarted since
 		}
-		e.setProgress(clustermap.Member{ID: o.ID, UUID: o.UUID}, p.Logged)
+		row := e.progressOf(clustermap.Member{ID: o.ID, UUID: o.UUID})
+		row.Logged = p.Logged
+		e.setProgress(row)
 		if p.Compared && o.Older {
 			o.Older = false
 			e.osdMap().OSDs[o.ID] = o
@@ -139,7 +156,7 @@ func (l *Leader) decideProgress() {
 			continue
 		}
 		compared := o.Older && l.hasComparedAll(member(m, id))
-		if compared || life.logged != l.state.progress.of(member(m, id)) {
+		if compared || life.logged != l.state.progress.of(member(m, id)).Logged {
 			c.OSDs = append(c.OSDs, osdProgress{Instance: o.Instance, ID: id, Logged: life.logged, Compared: compared})
 		}
 	}

@@ -192,3 +192,37 @@ func TestAPGWhoseReplicasAreAllOlderNeedsARevival(t *testing.T) {
 		t.Errorf("the PG goes on in silence: %+v", w.cfg())
 	}
 }
+
+func TestALongerImageOfAnAbandonedHistoryIsOlder(t *testing.T) {
+	for _, hasTheMap := range []bool{false, true} {
+		w := olderAndAlone(t)
+		first := w.s.OSD.OSDs[0]
+		w.do(&recordProgress{OSDs: []osdProgress{{Instance: first.Instance, Logged: 60, Compared: true}}})
+		boot := bootOf(0, 1, 3)
+		boot.Logged, boot.Saved = 90, first.BootEpoch-1
+		if hasTheMap {
+			boot.Saved++
+		}
+		w.do(boot)
+		if o := w.s.OSD.OSDs[0]; o.Older == hasTheMap {
+			t.Errorf("after a boot with the map of epoch %d: %+v", boot.Saved, o)
+		}
+	}
+}
+
+func TestAFormerMemberWithAnOlderDiskAnswersForNobody(t *testing.T) {
+	w := olderAndAlone(t)
+	w.do(bootOf(2, 1, 2))
+	w.do(&recordProgress{OSDs: []osdProgress{{Instance: w.s.OSD.OSDs[2].Instance, ID: 2, Logged: 100}}})
+	image := bootOf(2, 1, 3)
+	image.Logged = 50
+	w.do(image)
+	w.do(w.cas(0, func(c *wire.PGCAS) { c.Compared = []wire.Member{mb(2, 1)} }))
+	if !w.s.OSD.MayLackWrites(w.cfg(), 1) {
+		t.Errorf("the member that left first passes for the newest: %+v", w.cfg())
+	}
+	w.do(w.cas(0, func(c *wire.PGCAS) { c.Compared = []wire.Member{mb(1, 1)} }))
+	if !w.cfg().NeedsFormer() {
+		t.Errorf("the PG goes on in silence: %+v", w.cfg())
+	}
+}

@@ -136,6 +136,8 @@ type OSDBoot struct {
 
 	// Logged is where the store's write-ahead log ended when it was opened; 0: unknown.
 	Logged uint64 `wire:"optional,7"`
+	// Saved is the epoch of the map that it had stored by then; 0: none.
+	Saved Epoch `wire:"optional,7"`
 }
 
 // OSDBooted answers OSDBoot. Errno: EEXIST this uuid is known under another id; EINVAL;

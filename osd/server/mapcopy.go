@@ -48,6 +48,7 @@ func (k *mapKeeper) checkMonitors(ctx context.Context) error {
 		return nil
 	}
 	k.last = saved
+	d.savedAtStart = saved.OSD.Epoch
 	wait, cancel := context.WithTimeout(ctx, staleLeaderWait)
 	defer cancel()
 	if _, err := d.mon.WaitOSDEpoch(wait, saved.OSD.Epoch); err != nil && ctx.Err() != nil {

@@ -38,7 +38,7 @@ func (d *Daemon) boot(ctx context.Context) error {
 func (d *Daemon) bootOnce(ctx context.Context) (wait time.Duration, err error) {
 	total, used := d.store.Space()
 	r, err := d.mon.Call(ctx, &wire.OSDBoot{ID: d.cfg.ID, UUID: d.store.UUID(), Instance: d.self.Instance, Addr: d.self.Addr,
-		Host: d.cfg.Host, Rack: d.cfg.Rack, Class: d.cfg.Class, Total: total, Used: used, Logged: d.loggedAtStart})
+		Host: d.cfg.Host, Rack: d.cfg.Rack, Class: d.cfg.Class, Total: total, Used: used, Logged: d.loggedAtStart, Saved: d.savedAtStart})
 	if err != nil {
 		return 0, fmt.Errorf("osd.%d: boot: %w", d.cfg.ID, err)
 	}

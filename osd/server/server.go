@@ -73,6 +73,7 @@ type Daemon struct {
 	log   zerolog.Logger
 
 	loggedAtStart uint64 // see wire.OSDBoot
+	savedAtStart  wire.Epoch
 
 	ctx    context.Context
 	cancel context.CancelFunc

@@ -60,7 +60,7 @@ func (s *Standing) Distrusted() bool {
 // KeepsShardsBefore returns the first interval whose shards the primary may call garbage. A newer copy
 // of the PG may name any earlier shard.
 func (s *Standing) KeepsShardsBefore() (interval uint64) {
-	if s.env.MapRefused {
+	if s.env.MapRefused || s.set.NeedsFormer() {
 		return math.MaxUint64
 	}
 	for _, f := range s.awaited() {

@@ -65,7 +65,7 @@ func (s *Store) commitLoop() {
 }
 
 // Logged is a number that rises with every commit, also across restarts. It goes back only if the disk
-// loses what it has confirmed. It is never 0.
+// loses what it has confirmed. The salvage of a damaged log sets it at random. It is never 0.
 func (s *Store) Logged() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

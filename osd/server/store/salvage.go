@@ -21,8 +21,9 @@ import (
 //
 // Until the new database takes the name of the old one, the salvage has written only to blocks that no
 // readable record leads to. So after a crash it finds the same damage and starts over. The marks are
-// in the new database, whose log begins at a position that no frame of the old log has. A damaged log
-// file is replaced last; a crash before that makes the next start salvage again, and mark all PGs.
+// in the new database. An intact log goes on at its end, so that Logged keeps its meaning. Otherwise the
+// new log begins at a position that no frame of the old one has. A damaged log file is replaced last;
+// a crash before that makes the next start salvage again, and mark all PGs.
 // It needs no other daemon, so a partition does not concern it.
 
 // salvagedName is the new database until it is complete.
@@ -98,31 +99,34 @@ func (s *Store) salvageInto(path string, old *os.File) (*losses, error) {
 	if err := s.load(true); err != nil {
 		return nil, err
 	}
-	if err := s.replayIntact(lost); err != nil {
+	start, err := s.replayIntact(lost)
+	if err != nil {
 		return nil, err
 	}
 	if err := lost.mark(s); err != nil {
 		return nil, err
 	}
-	start, err := s.unusedPosition()
-	if err != nil {
-		return nil, err
+	if lost.logFile || lost.logStart {
+		if start.Pos, err = s.unusedPosition(); err != nil {
+			return nil, err
+		}
 	}
-	if _, _, err := s.beginIncarnation(journal.Mark{Pos: start}); err != nil {
+	if _, _, err := s.beginIncarnation(start); err != nil {
 		return nil, err
 	}
 	// A record of the log that could not be applied may have taken blocks. Open counts them anew.
 	return lost, db.update(&batch{drop: []prefix{{bucket: bktSummary}}})
 }
 
-// replayIntact applies the log up to the first damage.
-func (s *Store) replayIntact(lost *losses) error {
+// replayIntact applies the log up to the first damage. It returns the end of a log that has none.
+func (s *Store) replayIntact(lost *losses) (journal.Mark, error) {
 	if lost.logStart {
-		return nil
+		return journal.Mark{}, nil
 	}
+	var end journal.End
 	err := s.openLog()
 	if err == nil {
-		_, err = s.readLog(func(_ journal.Pos, pl *plan, err error) error {
+		end, err = s.readLog(func(_ journal.Pos, pl *plan, err error) error {
 			if err != nil {
 				return err
 			}
@@ -134,9 +138,9 @@ func (s *Store) replayIntact(lost *losses) error {
 	}
 	if isDamage(err) || errors.Is(err, journal.ErrHole) {
 		lost.logFile = true
-		return nil
+		return journal.Mark{}, nil
 	}
-	return err
+	return end.Mark, err
 }
 
 // unusedPosition draws the position at which a new log begins, since that of the old one may be unknown.

@@ -266,3 +266,17 @@ func TestLogEndsAtASplitThatTheDatabaseHasLost(t *testing.T) {
 	}
 	noError(t, s.Close())
 }
+
+// The monitors tell an older disk by that position.
+func TestASalvageKeepsThePositionOfAnIntactLog(t *testing.T) {
+	good := crashedStore(t)
+	damaged := copyOf(t, good)
+	editFile(t, filepath.Join(damaged, metaName), func(b []byte) []byte {
+		return bytes.ReplaceAll(b, []byte("object-1-07\x01"), []byte("object-1-07\x03"))
+	})
+	whole, salvaged := mustOpen(t, good, salvageOptions()), mustOpen(t, damaged, salvageOptions())
+	if _, marked := checkSalvage(t, salvaged); marked != 1 || salvaged.Logged() != whole.Logged() {
+		t.Errorf("with %d salvaged PGs the log ends at %d, and not at %d", marked, salvaged.Logged(), whole.Logged())
+	}
+	noError(t, errors.Join(whole.Close(), salvaged.Close()))
+}
