@@ -427,7 +427,7 @@ func (fs *fileSystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fu
 	}
 	k := fs.caller(&in.InHeader)
 	err := fs.c.Fallocate(&k, h.f, in.Offset, in.Length, in.Mode)
-	if err == nil && h.syncs {
+	if err == nil && fs.syncs(h) {
 		err = fs.c.Fsync(&k, h.f)
 	}
 	return status(err)
@@ -443,7 +443,7 @@ func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRan
 	if in.Flags != 0 {
 		return 0, fuse.EINVAL
 	}
-	if to.syncs || to.inherited { // the kernel then copies with WRITEs, which carry the flags of the open file
+	if fs.syncs(to) || to.inherited { // the kernel then copies with WRITEs, which carry the flags of the open file
 		return 0, fuse.ENOTSUP
 	}
 	return fs.copyRange(in, from, to)

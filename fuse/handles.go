@@ -61,6 +61,9 @@ func (fs *fileSystem) addHandle(open *fuse.InHeader, f *client.File, flags uint3
 	return h.fh
 }
 
+// syncs reports whether each change through h must be durable when it returns.
+func (fs *fileSystem) syncs(h *handle) bool { return h.syncs || fs.mounted.refresh().sync }
+
 func (t *handles) add(fh uint64, f *client.File) *handle {
 	h := &handle{f: f, fh: fh, table: t}
 	t.tab.put(fh, h)

@@ -14,7 +14,7 @@ import (
 )
 
 // mountFlags are the flags of the mount that the kernel leaves to the file system.
-type mountFlags struct{ readOnly, noatime, nodiratime, strictatime, suid bool }
+type mountFlags struct{ readOnly, noatime, nodiratime, strictatime, suid, sync bool }
 
 // mountState follows them through remounts, of which FUSE tells nothing.
 type mountState struct {
@@ -103,7 +103,7 @@ func (m *mountState) reread() mountFlags {
 	words := strings.Split(info.Options+","+info.VFSOptions, ",")
 	has := func(word string) bool { return slices.Contains(words, word) }
 	m.flags = mountFlags{readOnly: has("ro"), noatime: has("noatime"), nodiratime: has("nodiratime"), strictatime: !has("relatime"),
-		suid: !has("nosuid")}
+		suid: !has("nosuid"), sync: has("sync")}
 	return m.flags
 }
 

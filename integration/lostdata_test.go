@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -274,5 +275,29 @@ func TestAReturnWritesNoOldStoresIntoARewrittenFile(t *testing.T) {
 	expectErrno(t, "fsync after the return", f.Sync(), unix.EIO)
 	if got, err := os.ReadFile(b + "/f"); err != nil || string(got) != rewritten {
 		t.Errorf("%d bytes of the rewritten file are left: %v", strings.Count(string(got), "n"), err)
+	}
+}
+
+func TestACrashUndoesNoTruncation(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart")}
+	other, old, rank := c.Mount(), s.process(t), c.Proc("mds.a").PID
+	const size = 200_000
+	must(t, os.WriteFile(s.mnt+"/f", make([]byte, size), 0o644))
+	f := openUntilEnd(t, s.mnt+"/f", os.O_RDWR)
+	must(t, f.Sync())
+	_, readErr := f.Read(make([]byte, size))
+	_, writeErr := f.WriteString("more")
+	must(t, errors.Join(readErr, writeErr))
+
+	sigstop(t, rank)
+	truncated := make(chan error, 1)
+	go func() { truncated <- f.Truncate(0) }()
+	time.Sleep(500 * time.Millisecond) // for the request to reach the rank's socket
+	must(t, errors.Join(unix.Kill(old.PID, unix.SIGKILL), unix.Kill(rank, unix.SIGCONT), <-truncated))
+	_, err := f.WriteAt([]byte("new"), 0)
+	must(t, errors.Join(err, f.Sync()))
+	if got, err := os.ReadFile(other + "/f"); err != nil || string(got) != "new" {
+		t.Errorf("the file has %d bytes: %v", len(got), err)
 	}
 }

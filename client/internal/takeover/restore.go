@@ -78,7 +78,7 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 			}
 			in.Kernel.PagesKept(in.Mapping.Bases.Clock() > 0)
 			in.Mapping.NoteBaseless()
-			if in.Saved.Dirty && !in.Saved.Unsynced {
+			if in.Saved.Dirty && !in.Saved.Unsynced && grant.TruncSeq == in.TruncSeq {
 				sizes[in] = in.Attr.Size
 			}
 		}
