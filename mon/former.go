@@ -69,7 +69,7 @@ func (c *PGCAS) applyToFormer(e *edit, cfg clustermap.PGConfig, byPrimary bool) 
 		case !slices.Contains(c.Compared, f.Member):
 			former = append(former, f)
 		case !f.Needed:
-		case m.OSDs[f.Member.ID].Older: // only the disk that its image has replaced could answer
+		case m.OSDs[f.Member.ID].Older || c.Partial: // only the disk as it once was could answer
 			f.Member.UUID = wire.UUID{}
 			former = append(former, f)
 		default: // it has all that those have who left before it

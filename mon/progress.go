@@ -181,7 +181,7 @@ func (l *Leader) hasComparedAll(mb clustermap.Member) bool {
 	isFormer := func(f clustermap.Former) bool { return f.Member == mb }
 	for pg, cfg := range m.PGs {
 		stat := l.pgStats[pg]
-		isInactive := stat.Interval != cfg.Interval || stat.State == "reconciling"
+		isInactive := stat.Interval != cfg.Interval || stat.State == "reconciling" || cfg.NeedsFormer()
 		if cfg.Has(mb) && isInactive || slices.ContainsFunc(cfg.Former, isFormer) {
 			return false
 		}

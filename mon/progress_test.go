@@ -94,6 +94,25 @@ func TestADiskIsOlderUntilAllItsPGsAreCompared(t *testing.T) {
 	}
 }
 
+func TestADiskStaysOlderWhileItsPGNeedsAMember(t *testing.T) {
+	w := olderAndAlone(t)
+	l := NewLeader(Defaults(), 0, w.s, true)
+	for pg, cfg := range w.s.OSD.PGs {
+		l.pgStats[pg] = wire.PGStat{PG: pg, Interval: cfg.Interval, State: "active"}
+	}
+	if l.hasComparedAll(mb(0, 1)) {
+		t.Errorf("the mark ends with %+v", w.cfg())
+	}
+}
+
+func TestAPartialCopyAnswersForNobody(t *testing.T) {
+	w := olderAndAlone(t)
+	w.do(w.cas(0, func(c *wire.PGCAS) { c.Compared, c.Partial = []wire.Member{mb(2, 1)}, true }))
+	if !w.cfg().NeedsFormer() || !w.s.OSD.MayLackWrites(w.cfg(), 1) {
+		t.Errorf("the PG goes on in silence: %+v", w.cfg())
+	}
+}
+
 func TestProgressCostsNoEpochAndNothingWhileIdle(t *testing.T) {
 	g := withProgress(t, &Finalize{Level7: true})
 	g.pass(Defaults().UsageEvery, 0, 1, 2)

@@ -25,7 +25,7 @@ type shardFetch struct {
 func (p *pg) newCoder() *coder.Coder {
 	return coder.New(&p.o.env, coder.Deps{Set: p.set, Log: p.log, Objects: p.objects, Disk: p.disk, Shared: p.o.coders,
 		Busy: p.busy, Held: p.held, Repair: p.repairs.Repair, NextVersion: p.nextVersion,
-		KeepsBefore: p.standing.KeepsShardsBefore,
+		KeepsBefore: p.standing.KeepsShardsBefore, Outdated: p.standing.Outdated,
 		Quiet: func(name string) bool {
 			_, head := wire.ParseLayer(name)
 			return p.queues[name] == nil && p.queues[head] == nil

@@ -263,6 +263,7 @@ type Proposal struct {
 
 	Alone    *wire.Version       // likewise
 	Compared []clustermap.Member // likewise
+	Partial  bool                // likewise
 }
 
 // Effects is what the shell must do; valid until the next Step.

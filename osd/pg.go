@@ -165,7 +165,7 @@ func (p *pg) flush() {
 func (p *pg) propose(x acting.Proposal) {
 	p.o.eff.Proposals = append(p.o.eff.Proposals, Proposal{PG: p.id, Expected: p.set.Interval,
 		InSync: x.InSync, Primary: p.o.cfg.ID, Learners: x.Learners, Reason: x.Reason, Silent: x.Silent,
-		Alone: x.Alone, Compared: x.Compared})
+		Alone: x.Alone, Compared: x.Compared, Partial: x.Partial})
 }
 
 // submit hands the log's transaction number seq to the store.

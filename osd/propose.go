@@ -10,7 +10,7 @@ import (
 // CAS says in the monitors' words what p changes of cfg, the configuration it was made in.
 func (p *Proposal) CAS(cfg clustermap.PGConfig, from wire.OSDID, inst wire.Instance) *wire.PGCAS {
 	m := &wire.PGCAS{PG: p.PG, Interval: p.Expected, From: from, Instance: inst, Reason: p.Reason, Silent: p.Silent,
-		Alone: p.Alone, Compared: p.Compared,
+		Alone: p.Alone, Compared: p.Compared, Partial: p.Partial,
 		AddMembers: minus(p.InSync, cfg.InSync), DropMembers: minus(cfg.InSync, p.InSync),
 		AddLearners: minus(p.Learners, cfg.Learners)}
 	for _, l := range minus(cfg.Learners, p.Learners) {

@@ -240,6 +240,8 @@ type PGCAS struct {
 	Alone *Version `wire:"optional,7"`
 	// Compared lists former members that have no newer copy. Neither field goes with a change of members.
 	Compared []Member `wire:"optional,7"`
+	// Partial says that their copies are not whole, so they may have lost the newer entries.
+	Partial bool `wire:"optional,7"`
 }
 
 // PGCASReply answers it. Errno 0: done, in Epoch. ESTALE: Interval is not the present one

@@ -149,6 +149,7 @@ type Proposal struct {
 
 	Alone    *wire.Version       // see wire.PGCAS
 	Compared []clustermap.Member // likewise
+	Partial  bool                // likewise
 }
 
 // Propose asks the monitors for a new configuration (M1).
@@ -202,9 +203,9 @@ func (s *Set) ProposeAlone(last wire.Version) {
 }
 
 // ProposeCompared proposes to forget former members, unless this OSD has just made a proposal.
-func (s *Set) ProposeCompared(former []clustermap.Member) {
+func (s *Set) ProposeCompared(former []clustermap.Member, partial bool) {
 	if !s.justProposed() {
-		s.propose(Proposal{InSync: s.InSync, Learners: s.Learners, Compared: former,
+		s.propose(Proposal{InSync: s.InSync, Learners: s.Learners, Compared: former, Partial: partial,
 			Reason: fmt.Sprintf("osd.%d has no newer copy", former[0].ID)})
 	}
 }

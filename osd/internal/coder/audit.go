@@ -178,7 +178,7 @@ func (c *Coder) continueRound(r *auditRound) {
 		}
 	}
 	r.queue = slices.DeleteFunc(r.queue, func(p probe) bool { return p.subject.failed })
-	rebuildsLag := len(c.damage) > maxDamaged/2 && c.dueDamage() != nil && !c.Set.BelowMinSize()
+	rebuildsLag := len(c.damage) > maxDamaged/2 && c.dueDamage() != nil && c.mayLog()
 	switch {
 	case full && rebuildsLag:
 	case len(r.queue) > 0:

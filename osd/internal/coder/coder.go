@@ -41,6 +41,7 @@ type Deps struct {
 
 	NextVersion func() wire.Version // of the next entry
 	KeepsBefore func() uint64       // shards of earlier intervals are no garbage yet (R13)
+	Outdated    func() bool         // the PG waits for the operator's choice among its copies
 }
 
 // Coder serves one PG. It does nothing unless this OSD is the active primary.

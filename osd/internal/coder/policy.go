@@ -96,6 +96,9 @@ func (c *Coder) obstacle(a action) string {
 	if c.Set.BelowMinSize() {
 		return "the PG is below min_size"
 	}
+	if c.Outdated() {
+		return "the PG is outdated"
+	}
 	if m := c.env.Map; (a == decode || a == expand) && (m.NearFull || m.Full || !c.HasRoom(0)) {
 		return "an OSD is nearly full"
 	}

@@ -68,7 +68,7 @@ func (c *Coder) source() func() *task {
 	from := func(w *walk, a action) func() *task {
 		return func() *task { return &task{name: w.pop(), action: a, walk: w} }
 	}
-	if c.task != nil || c.env.Now < c.pause.until || c.Set.BelowMinSize() {
+	if c.task != nil || c.env.Now < c.pause.until || !c.mayLog() {
 		return nil
 	}
 	d, r := c.dueDamage(), c.dueRecheck()
@@ -160,7 +160,7 @@ func (c *Coder) whenAllowed(t *task, ready func() bool) {
 
 func (c *Coder) commit(t *task) {
 	switch {
-	case c.Set.BelowMinSize() || c.env.Now-t.readyAt > taskPatienceNs || !c.allReachable(t.placed):
+	case !c.mayLog() || c.env.Now-t.readyAt > taskPatienceNs || !c.allReachable(t.placed):
 		c.abandon(t)
 	case !c.Held(t.name) && t.ready():
 		c.finish(t)
@@ -197,3 +197,6 @@ func (c *Coder) retry(t *task) {
 		c.resting.miss(c.env.Now, c.Log.Last())
 	}
 }
+
+// mayLog reports whether the PG takes entries. An outdated copy would look like the newest after them.
+func (c *Coder) mayLog() bool { return !c.Set.BelowMinSize() && !c.Outdated() }

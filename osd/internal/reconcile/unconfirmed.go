@@ -94,7 +94,7 @@ func (s *Standing) skipped(c Copy) bool {
 func (s *Standing) confirmWith(c Copy) {
 	awaited := s.awaited()
 	i := slices.IndexFunc(awaited, func(f clustermap.Former) bool { return f.Member.ID == c.On })
-	s.set.ProposeCompared([]clustermap.Member{awaited[i].Member})
+	s.set.ProposeCompared([]clustermap.Member{awaited[i].Member}, !c.Whole)
 }
 
 // MayFill reports whether this primary may have a learner's copy overwritten.
