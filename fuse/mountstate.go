@@ -55,7 +55,8 @@ func resolve(dir string) string {
 // watch begins with the flags given to mount(2).
 func (m *mountState) watch(at mountpoint, flags uintptr, log zerolog.Logger) {
 	m.flags = mountFlags{readOnly: flags&unix.MS_RDONLY != 0, noatime: flags&unix.MS_NOATIME != 0,
-		nodiratime: flags&unix.MS_NODIRATIME != 0, strictatime: flags&unix.MS_STRICTATIME != 0, suid: flags&unix.MS_NOSUID == 0}
+		nodiratime: flags&unix.MS_NODIRATIME != 0, strictatime: flags&unix.MS_STRICTATIME != 0, suid: flags&unix.MS_NOSUID == 0,
+		sync: flags&unix.MS_SYNCHRONOUS != 0}
 	fd, err := unix.Open("/proc/self/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		log.Warn().Err(err).Msg("cannot watch the mount table: a remount will not change how access times are kept")
