@@ -21,7 +21,7 @@ type witnessTransport struct {
 	founder    *founderGuard
 	claim      func() []byte // see claim
 
-	isEstranged func(member string) bool
+	foreign *foreignTerms
 
 	mu   sync.Mutex
 	last map[raft.ServerID]witness

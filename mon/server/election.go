@@ -69,7 +69,7 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 		return err
 	}
 	// This request has no room for a claim, so an estranged monitor answers it. Raft would adopt its term.
-	if resp.Term > req.Term && t.isEstranged(string(id)) {
+	if resp.Term > req.Term && t.foreign.refuses(string(id)) {
 		return errEstranged
 	}
 	if !resp.Granted {

@@ -80,7 +80,7 @@ func (d *Daemon) openRaft(how beginning) error {
 	p.trans.first = d.newFirstElection()
 	p.trans.vetting = d.newVetting()
 	p.trans.claim = d.ownClaim
-	p.trans.isEstranged = d.isEstranged
+	p.trans.foreign = newForeignTerms(d.askIfEstranged)
 	p.trans.founder = &founderGuard{d: d}
 	d.loop(func() { p.trans.vetting.run(p.trans.NetworkTransport.Consumer()) })
 	if !d.has && how == bootstrap {

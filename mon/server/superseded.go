@@ -138,8 +138,8 @@ func (d *Daemon) estranged(s *wire.MonStanding) bool {
 	return d.lineage().estrangedFrom(d.lineageOf(s))
 }
 
-// isEstranged greets a member, and may wait for askTimeout. One that does not answer counts as of this cluster.
-func (d *Daemon) isEstranged(member string) bool {
+// askIfEstranged greets a member, and may wait for askTimeout.
+func (d *Daemon) askIfEstranged(member string) (estranged, answered bool) {
 	var addrs []string
 	for _, in := range d.others() {
 		if in.Name == nameOf(member) {
@@ -147,11 +147,11 @@ func (d *Daemon) isEstranged(member string) bool {
 		}
 	}
 	for _, s := range d.helloAll(addrs) {
-		if s.Member == member && d.estranged(s) {
-			return true
+		if s.Member == member {
+			return d.estranged(s), true
 		}
 	}
-	return false
+	return false, false
 }
 
 // checkSuperseded ends one of several voters if s is of a leader whose history supersedes its own. It does not wait.
