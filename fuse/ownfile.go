@@ -115,8 +115,12 @@ func (r *revalidator) adoptSize(w *ownWalk, fd int) error {
 }
 
 // EndWatches shows the kernel a deleted file under a name, and drops that. The kernel then ends the
-// file's watches with IN_DELETE_SELF (W5).
+// file's watches with IN_DELETE_SELF (W5). It does nothing while earlier events may still be due, and the
+// client asks again in its next round.
 func (n *notifier) EndWatches(ino wire.Ino) error {
+	if watches := n.dev.inotify; watches != nil && watches.follower.Behind() {
+		return nil
+	}
 	return n.own.withFile(ino, func(*ownWalk, int) error { return nil })
 }
 

@@ -75,6 +75,7 @@ type Follower struct {
 
 	followed, suspended atomic.Int64
 	replayed, failed    atomic.Uint64
+	handling            atomic.Bool
 }
 
 type watch struct {
@@ -104,6 +105,9 @@ func New(c Client, k Kernel, dev uint64, state *mountstate.State, log zerolog.Lo
 // NoteCaller says that a thread has sent the mount a request.
 func (f *Follower) NoteCaller(thread uint32) { f.finder.noteCaller(thread) }
 
+// Behind reports whether changes have arrived that are not replayed yet.
+func (f *Follower) Behind() bool { return !f.queue.Empty() || f.handling.Load() }
+
 // Stats returns the present ones.
 func (f *Follower) Stats() Stats {
 	return Stats{Followed: f.followed.Load(), Suspended: f.suspended.Load(), Replayed: f.replayed.Load(), Failed: f.failed.Load()}
@@ -131,7 +135,9 @@ func (f *Follower) Run(ctx context.Context) {
 				f.review(s)
 			}
 		case <-f.queue.Ready():
+			f.handling.Store(true)
 			f.handle(ctx, f.queue.Take(eventsAtOnce))
+			f.handling.Store(false)
 		case <-ctx.Done():
 			return
 		}

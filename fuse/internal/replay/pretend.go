@@ -141,11 +141,16 @@ func (p *Pretender) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out
 		p.mount.NoteDropped(at)
 		return p.standInEntry(s.standIn, out)
 	}
-	// A file that was deleted since had a link at this event. Without one, its watches would end here (W5).
-	if s.lastLink || s.watched && out.Nlink == 0 {
-		out.Nlink = 1
-	}
+	s.keepLink(&out.Attr)
 	return fuse.OK
+}
+
+// keepLink gives a file that was deleted since the link that it had at this event. Without one, its watches
+// would end here (W5).
+func (s *scene) keepLink(a *fuse.Attr) {
+	if s.lastLink || s.watched && a.Nlink == 0 {
+		a.Nlink = 1
+	}
 }
 
 func (p *Pretender) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
@@ -153,7 +158,11 @@ func (p *Pretender) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.Att
 		out.Attr = p.standInAttr(in.NodeId)
 		return fuse.OK
 	}
-	return p.mount.Attr(in.NodeId, out)
+	status := p.mount.Attr(in.NodeId, out)
+	if s := p.scene.Load(); in.NodeId == s.node {
+		s.keepLink(&out.Attr)
+	}
+	return status
 }
 
 func (p *Pretender) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {

@@ -42,6 +42,13 @@ func NewQueue() *Queue { return &Queue{gaps: map[wire.Ino]bool{}, ready: make(ch
 // Ready yields a value when there may be events.
 func (q *Queue) Ready() <-chan struct{} { return q.ready }
 
+// Empty reports whether all events have been taken.
+func (q *Queue) Empty() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.events) == 0
+}
+
 // Push adds events. A change that finds no room becomes a gap.
 func (q *Queue) Push(events ...Event) {
 	q.mu.Lock()
