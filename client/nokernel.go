@@ -31,6 +31,7 @@ func (noKernel) Reached(_, _ *inode.Inode)                                  {}
 func (noKernel) Trust(*op.Op, *inode.Inode, string, *inode.Inode, *inode.Entry) {}
 func (noKernel) Expire(*op.Op, *inode.Inode, func(string) bool)                 {}
 func (noKernel) ExpireLeased(*op.Op)                                            {}
+func (noKernel) LosePages(*inode.Inode)                                         {}
 func (noKernel) Mounted() bool                                                  { return false }
 func (noKernel) Prunes() bool                                                   { return true }
 func (noKernel) Prune(...wire.Ino)                                              {}

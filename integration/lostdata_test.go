@@ -257,27 +257,6 @@ func TestCopyToASynchronousDescriptorIsDurable(t *testing.T) {
 	}
 }
 
-func TestAReturnWritesNoOldStoresIntoARewrittenFile(t *testing.T) {
-	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
-	a, b := c.Mount(), c.Mount()
-	const size = 200_000
-	f, err := os.Create(a + "/f")
-	must(t, err)
-	defer func() { t.Logf("close after the loss: %v", f.Close()) }()
-	must(t, errors.Join(f.Truncate(size), f.Sync()))
-	pages, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	must(t, err)
-	pid := server(t, c, a) // before the stores, since a child's close would write them back
-	copy(pages[8192:], "stores")
-	stopProcess(t, pid)
-	rewritten := strings.Repeat("n", size)
-	must(t, errors.Join(os.WriteFile(b+"/f", []byte(rewritten), 0o644), unix.Kill(pid, unix.SIGCONT), unix.Munmap(pages)))
-	expectErrno(t, "fsync after the return", f.Sync(), unix.EIO)
-	if got, err := os.ReadFile(b + "/f"); err != nil || string(got) != rewritten {
-		t.Errorf("%d bytes of the rewritten file are left: %v", strings.Count(string(got), "n"), err)
-	}
-}
-
 func TestACrashUndoesNoTruncation(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	s := survivor{Cluster: c, mnt: c.Mount("-o", "restart")}

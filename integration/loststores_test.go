@@ -1,12 +1,15 @@
 package integration
 
 import (
+	"errors"
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/testkit"
 )
 
 // mappedCopier takes a lock, and copies "original" through a mapping of "copy". It prints a line after each
@@ -84,5 +87,66 @@ func TestReplacementWaitsForTheStoresToAMapping(t *testing.T) {
 	shell("sync -f .", "ok")
 	if synced := writeStats(t, s.mnt); replaced.Flights == before.Flights || synced.Flights != replaced.Flights {
 		t.Errorf("%d writes precede the rename, %d its end, and %d the end of a sync", before.Flights, replaced.Flights, synced.Flights)
+	}
+}
+
+// mappedOutage is a file that a host has mapped before its mount was stopped.
+type mappedOutage struct {
+	file  *os.File
+	pages []byte
+	other string // the file's path on another host
+	pid   int    // of the stopped mount
+}
+
+const mappedOutageSize = 200_000
+
+// beginMappedOutage maps a file of zeros, lets use touch the pages, and stops the mount.
+func beginMappedOutage(t *testing.T, use func(pages []byte)) mappedOutage {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
+	a, b := c.Mount(), c.Mount()
+	f, err := os.Create(a + "/f")
+	must(t, err)
+	t.Cleanup(func() { t.Logf("close after the outage: %v", f.Close()) })
+	must(t, errors.Join(f.Truncate(mappedOutageSize), f.Sync()))
+	pages, err := unix.Mmap(int(f.Fd()), 0, mappedOutageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	t.Cleanup(func() { must(t, unix.Munmap(pages)) })
+	pid := server(t, c, a) // before the stores, since a child's close would write them back
+	use(pages)
+	stopProcess(t, pid)
+	return mappedOutage{file: f, pages: pages, other: b + "/f", pid: pid}
+}
+
+// rewrite fills the file from the other host, and lets the stopped mount go on.
+func (m mappedOutage) rewrite(t *testing.T, flags int) (contents string) {
+	contents = strings.Repeat("n", mappedOutageSize)
+	f, err := os.OpenFile(m.other, os.O_WRONLY|flags, 0)
+	must(t, err)
+	_, err = f.WriteString(contents)
+	must(t, errors.Join(err, f.Sync(), f.Close(), unix.Kill(m.pid, unix.SIGCONT)))
+	return contents
+}
+
+func TestAReturnWritesNoOldStoresIntoAChangedFile(t *testing.T) {
+	for name, flags := range map[string]int{"in place": 0, "truncated": os.O_TRUNC} {
+		t.Run(name, func(t *testing.T) {
+			m := beginMappedOutage(t, func(pages []byte) { copy(pages[8192:], "stores") })
+			rewritten := m.rewrite(t, flags)
+			expectErrno(t, "fsync after the return", m.file.Sync(), unix.EIO)
+			if got, err := os.ReadFile(m.other); err != nil || string(got) != rewritten {
+				t.Errorf("%d bytes of the rewritten file are left: %v", strings.Count(string(got), "n"), err)
+			}
+		})
+	}
+}
+
+func TestAMappingWithoutStoresGoesOnAfterAReturn(t *testing.T) {
+	m := beginMappedOutage(t, func(pages []byte) { t.Logf("the mapping shows %d", pages[8192]) })
+	m.rewrite(t, 0)
+	testkit.Await(t, "the mapping shows the other host's write", func() bool { return m.pages[8192] == 'n' })
+	copy(m.pages[8192:], "stores")
+	must(t, m.file.Sync())
+	if got, err := os.ReadFile(m.other); err != nil || string(got[8191:8199]) != "nstoresn" {
+		t.Errorf("the other host does not read the new stores: %v", err)
 	}
 }

@@ -119,6 +119,7 @@ func (Nothing) Reached(_, _ *inode.Inode)                                      {
 func (Nothing) Trust(*op.Op, *inode.Inode, string, *inode.Inode, *inode.Entry) {}
 func (Nothing) Expire(*op.Op, *inode.Inode, func(string) bool)                 {}
 func (Nothing) ExpireLeased(*op.Op)                                            {}
+func (Nothing) LosePages(*inode.Inode)                                         {}
 func (Nothing) Drop(*inode.Inode)                                              {}
 func (Nothing) Capped(*inode.Inode)                                            {}
 func (Nothing) LinksChanged(*inode.Inode)                                      {}

@@ -260,6 +260,17 @@ func (c *Cache) Drop(in *inode.Inode, r extent.Range) <-chan struct{} {
 	return done
 }
 
+// LosePages gives up the stores that the kernel's pages of a file may hold. The write-back of a dirty page fails,
+// which reports the loss. The clean pages are dropped too, so a mapping that had no stores goes on without an error.
+func (c *Cache) LosePages(in *inode.Inode) {
+	if in.Mapping == nil {
+		return
+	}
+	in.Mapping.LosePages()
+	in.Save()
+	c.Drop(in, extent.Whole)
+}
+
 // WriteBack waits for Drop.
 func (c *Cache) WriteBack(o *op.Op, in *inode.Inode, r extent.Range) error {
 	return o.Wait(op.ForKernel.On(in.Ino), c.Drop(in, r))

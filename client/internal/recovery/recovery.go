@@ -22,6 +22,7 @@ type Kernel interface {
 	VoidAttrs(o *op.Op, in *inode.Inode)
 	Expire(o *op.Op, dir *inode.Inode, pass func(name string) bool)
 	ExpireLeased(o *op.Op)
+	LosePages(in *inode.Inode)
 }
 
 // Recovery is that of one client.

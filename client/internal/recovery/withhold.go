@@ -86,21 +86,23 @@ func (r *reclaim) awaitRestored(o *op.Op) {
 	}
 }
 
-// checkStores protects the originals of what a mapping may hold. Stores have no order, so they may precede
-// every change. They are merged with other hosts' writes, unless their pages have no base or were cut off.
+// checkStores treats what a mapping may hold like buffered writes: the stores are lost if another host has changed
+// the file. Stores have no order, so they may precede every change, and all originals are then protected.
 func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
 	if !f.mapped {
 		return
 	}
 	err := r.refresh(o, f)
-	if err == nil && (f.baseless || f.in.TruncSeq != f.truncSeq) {
+	if err == nil {
 		err = r.claim(o, f, nil)
 	}
-	if m := f.in.Mapping; err != nil && m != nil && f.in.TruncSeq != f.truncSeq && !r.over() {
-		m.LosePages()
-		f.in.Save()
+	if r.over() {
+		return
 	}
-	if (err != nil && !f.discarded || f.deletedByOthers()) && !r.over() {
+	if err != nil {
+		r.Kernel.LosePages(f.in)
+	}
+	if err != nil && !f.discarded || f.deletedByOthers() {
 		r.protectFrom(beforeAll)
 	}
 }
