@@ -3,8 +3,8 @@ package objecter
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
-	"sync"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
@@ -12,7 +12,7 @@ import (
 
 const (
 	listFlight = 64      // PGs that one listing asks at a time
-	listPage   = 1 << 16 // objects in one merged answer at most
+	listPage   = 1 << 16 // objects in one merged answer at most, or twice the PGs if that is more
 )
 
 // listing executes wire.ObjList for a whole pool. Each PG is asked through the first object of the
@@ -58,50 +58,77 @@ func (o *Objecter) list(obj wire.ObjectID, op wire.ObjOp, opt Options) (Result, 
 	}
 }
 
-// askAll asks each of pgNum PGs and merges the answers as far as all of them are complete.
+// askAll asks each of pgNum PGs once, and merges the answers as far as all of them are complete. The merged
+// answer has room for two objects of each PG, so a full answer has cost fewer requests than it has objects.
 func (l *listing) askAll(pgNum uint32) listAnswer {
 	all := listAnswer{ObjListing: wire.ObjListing{Next: l.to}}
-	for batch := range slices.Chunk(l.firstOfEachPG(pgNum), listFlight) {
-		for _, a := range l.ask(batch, min(l.perPG, listPage/pgNum)) {
-			if a.failed() {
-				return a
-			}
-			all.Objects = append(all.Objects, a.Objects...)
-			all.Next, all.PGNum = min(all.Next, a.Next), max(all.PGNum, a.PGNum)
+	page := max(listPage, 2*int(pgNum))
+	answers, inFlight := make(chan listAnswer, listFlight), 0
+	for first := range l.firstOfEachPG(pgNum) {
+		if inFlight == listFlight {
+			all.merge(<-answers, page)
+			inFlight--
 		}
+		if all.failed() || first >= all.Next {
+			break
+		}
+		l.ask(first, all.Next, answers)
+		inFlight++
 	}
-	all.Objects = slices.DeleteFunc(all.Objects, func(o wire.ListedObject) bool { return o.Index >= all.Next })
-	slices.SortFunc(all.Objects, func(a, b wire.ListedObject) int { return cmp.Compare(a.Index, b.Index) })
-	// A PG that has not split yet answers for each of its future parts.
-	all.Objects = slices.CompactFunc(all.Objects, func(a, b wire.ListedObject) bool { return a.Index == b.Index })
+	for range inFlight {
+		all.merge(<-answers, page)
+	}
+	all.trim(page)
 	return all
 }
 
-func (l *listing) firstOfEachPG(pgNum uint32) (indexes []uint64) {
-	seen := map[uint32]bool{}
-	for i := l.from; i < l.to && len(indexes) < int(pgNum); i++ {
-		if pg := clustermap.PGNumOf(wire.DataObject(l.pool, l.ino, i).Name, pgNum); !seen[pg] {
-			seen[pg] = true
-			indexes = append(indexes, i)
+// merge adds the answer of one PG. The first failure stays.
+func (a *listAnswer) merge(ofPG listAnswer, page int) {
+	switch {
+	case a.failed():
+	case ofPG.failed():
+		*a = ofPG
+	default:
+		a.Objects = append(a.Objects, ofPG.Objects...)
+		a.Next, a.PGNum = min(a.Next, ofPG.Next), max(a.PGNum, ofPG.PGNum)
+		if len(a.Objects) > 2*page {
+			a.trim(page)
 		}
 	}
-	return indexes
 }
 
-func (l *listing) ask(indexes []uint64, perPG uint32) []listAnswer {
-	answers := make([]listAnswer, len(indexes))
-	var wg sync.WaitGroup
-	wg.Add(len(indexes))
-	for i, from := range indexes {
-		a := &answers[i]
-		l.o.submit(wire.DataObject(l.pool, l.ino, from), wire.ListObjects(from, l.to, perPG), l.opt, func(r Result, err error) {
-			a.errno, a.err = r.Errno, err
-			if !a.failed() {
-				a.ObjListing, a.err = wire.DecodeListing(r.Ops, from, l.to)
-			}
-			wg.Done()
-		})
+// trim sorts the objects, and ends the listing after at most page of them.
+func (a *listAnswer) trim(page int) {
+	a.Objects = slices.DeleteFunc(a.Objects, func(o wire.ListedObject) bool { return o.Index >= a.Next })
+	slices.SortFunc(a.Objects, func(x, y wire.ListedObject) int { return cmp.Compare(x.Index, y.Index) })
+	// A PG that has not split yet answers for each of its future parts.
+	a.Objects = slices.CompactFunc(a.Objects, func(x, y wire.ListedObject) bool { return x.Index == y.Index })
+	if len(a.Objects) > page {
+		a.Objects, a.Next = a.Objects[:page], a.Objects[page].Index
 	}
-	wg.Wait()
-	return answers
+}
+
+// firstOfEachPG yields the lowest index of the range in each PG, in ascending order.
+func (l *listing) firstOfEachPG(pgNum uint32) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		seen := map[uint32]bool{}
+		for i := l.from; i < l.to && len(seen) < int(pgNum); i++ {
+			pg := clustermap.PGNumOf(wire.DataObject(l.pool, l.ino, i).Name, pgNum)
+			if !seen[pg] && !yield(i) {
+				return
+			}
+			seen[pg] = true
+		}
+	}
+}
+
+// ask lists the PG of the object at from. The channel must have room for the answer.
+func (l *listing) ask(from, to uint64, answers chan<- listAnswer) {
+	l.o.submit(wire.DataObject(l.pool, l.ino, from), wire.ListObjects(from, to, l.perPG), l.opt, func(r Result, err error) {
+		a := listAnswer{errno: r.Errno, err: err}
+		if !a.failed() {
+			a.ObjListing, a.err = wire.DecodeListing(r.Ops, from, to)
+		}
+		answers <- a
+	})
 }
