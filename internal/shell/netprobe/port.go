@@ -52,7 +52,7 @@ func (m *portMeter) add(now portCounts) wire.PortState {
 	}
 }
 
-// port measures the interface that has a daemon's address. Its counters include other programs' traffic.
+// port measures the interface that carries the traffic of a daemon's address. Its counters include other programs' traffic.
 type port struct {
 	addr     net.Addr // of the daemon's listener; may be nil
 	name     string   // empty: not found
@@ -113,7 +113,7 @@ func interfaceOf(addr net.Addr) string {
 	}
 	for _, i := range interfaces {
 		if addrs, err := i.Addrs(); err == nil && slices.ContainsFunc(addrs, isOwn) {
-			return i.Name
+			return portBelow(i)
 		}
 	}
 	return ""
