@@ -85,6 +85,25 @@ func (v *triageView) Needs(osds []wire.OSDID, useless bool) string {
 	return v.needs[key]
 }
 
+func (v *triageView) NearlyFull() bool { return v.current().NearFull || v.current().Full }
+
+func (v *triageView) Rebuilt(osds []wire.OSDID) bool {
+	m := v.current()
+	if len(osds) == 0 || slices.ContainsFunc(osds, func(id wire.OSDID) bool { return m.OSDs[id].In }) {
+		return false
+	}
+	for pg, cfg := range m.PGs {
+		shards := v.leader.codingOf(pg)
+		if len(cfg.InSync) < m.Pools[pg.Pool].Size || shards != nil && (!shards.Counted || holdsAny(shards, osds)) {
+			return false
+		}
+		if slices.ContainsFunc(cfg.InSync, func(mb clustermap.Member) bool { return slices.Contains(osds, mb.ID) }) {
+			return false
+		}
+	}
+	return true
+}
+
 // needs says what would stop if the given OSDs were down, or stands still because they are. Useless ones
 // have stopped their PGs already. Those go on only once they are dropped and replaced, as if they had died.
 func (s State) needs(osds []wire.OSDID, useless bool) string {

@@ -26,6 +26,10 @@ type Cluster interface {
 	// Needs says why the cluster cannot do without these OSDs, or returns "". If they are useless, a PG
 	// that can be refilled without them does not need them.
 	Needs(osds []wire.OSDID, useless bool) string
+	// Rebuilt reports whether these OSDs are out, and other OSDs have all their replicas and shards.
+	Rebuilt(osds []wire.OSDID) bool
+	// NearlyFull reports whether some OSD is nearly full.
+	NearlyFull() bool
 	// Ranks counts those that a host holds.
 	Ranks(host string) int
 	// Hosts lists those with an OSD that is up, or has only fallen silent.
@@ -76,6 +80,7 @@ type suspect struct {
 	chargedAt   int64 // last
 	confirmed   bool
 	quarantined bool
+	rebuilt     bool   // its data is on other OSDs
 	obstacle    string // why a confirmed suspect is not quarantined
 	probation   int64
 }
@@ -206,6 +211,8 @@ func (j *Judge) sentence(now int64, s *suspect) {
 		}
 	}
 	s.confirmed = true
+	// A part gets no data while it is in quarantine, so the next change of a PG does not make that doubtful.
+	s.rebuilt = s.rebuilt && s.quarantined || j.cluster.Rebuilt(j.osdsOf(s.part))
 	if s.common && !s.quarantined {
 		s.obstacle = "most other disks are slow too"
 	} else {
@@ -223,18 +230,33 @@ func (j *Judge) obstacle(p part, useless bool) string {
 	if len(osds) == 0 {
 		return ""
 	}
+	if !useless && j.takesSecondDomain(p) {
+		return "at most one failure domain is taken out"
+	}
 	for _, s := range j.suspects {
 		if s.quarantined {
 			osds = append(osds, j.osdsOf(s.part)...)
-			useless = useless && s.useless
 		}
-	}
-	domain := j.cluster.PlaceOf(osds[0]).Domain
-	if slices.ContainsFunc(osds, func(id wire.OSDID) bool { return j.cluster.PlaceOf(id).Domain != domain }) {
-		return "at most one failure domain is taken out"
 	}
 	slices.Sort(osds)
 	return j.cluster.Needs(slices.Compact(osds), useless)
+}
+
+// takesSecondDomain is the brake for parts that still serve. It reports whether p and the quarantined parts lie
+// in several failure domains. A part whose data has been rebuilt does not count while the other OSDs have room.
+func (j *Judge) takesSecondDomain(p part) bool {
+	osds := j.osdsOf(p)
+	for _, s := range j.suspects {
+		isSpare := s.rebuilt && !j.cluster.NearlyFull()
+		if isSpare && s.part == p {
+			return false
+		}
+		if s.quarantined && !isSpare {
+			osds = append(osds, j.osdsOf(s.part)...)
+		}
+	}
+	domain := j.cluster.PlaceOf(osds[0]).Domain
+	return slices.ContainsFunc(osds, func(id wire.OSDID) bool { return j.cluster.PlaceOf(id).Domain != domain })
 }
 
 // quarantineOf returns the quarantined part that d belongs to, or nil.

@@ -176,14 +176,36 @@ func TestAHardDiskMayPause(t *testing.T) {
 	w.wantDown(port(1, 1))
 }
 
-func TestOnlyOneFailureDomainIsTakenOut(t *testing.T) {
+func TestASecondHungDiskIsTakenOutToo(t *testing.T) {
 	w := newWorld(t, shape{hosts: 12, disks: 1})
 	w.inject(hung(host(3)))
 	w.run(10)
+	w.command("osd", "out", "3")
 	w.fault = hung(either(host(3), host(4)))
 	w.run(20)
-	w.wantDown(host(3))
-	w.wantFinding(triage.HungDisk, "osd.4 on host4", "one failure domain")
+	w.wantDown(either(host(3), host(4)))
+	w.wantMembers(2)
+}
+
+func TestASlowDiskKeepsOtherDomainsInServiceUntilItsDataIsRebuilt(t *testing.T) {
+	for _, coded := range []bool{false, true} {
+		w := newWorld(t, shape{hosts: 12, disks: 1, coded: coded})
+		w.inject(slow(host(3), 0))
+		w.run(15)
+		w.fault = slow(either(host(3), host(4)), 0)
+		w.run(20)
+		w.wantDown(host(3))
+		w.wantFinding(triage.SlowDisk, "osd.4 on host4", "one failure domain")
+
+		w.command("osd", "out", "3")
+		w.run(20)
+		if coded { // no primary of this world reports where its shards are
+			w.wantDown(host(3))
+			continue
+		}
+		w.wantDown(either(host(3), host(4)))
+		w.wantMembers(2)
+	}
 }
 
 func TestAQuarantineEndsWhenAPGNeedsTheServer(t *testing.T) {
