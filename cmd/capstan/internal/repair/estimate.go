@@ -87,7 +87,7 @@ func (s *objectStore) sample(ctx context.Context, pool uint32, objects int) ([]s
 	listing, stop := context.WithCancel(ctx)
 	defer stop()
 	chosen, listed, lastPG, enough := sampler{limit: objects}, 0, 0, false
-	err := s.List(listing, pool, func(objs []wire.PGObject, pg, _ int) {
+	pages := poolListing{store: s, each: func(objs []wire.PGObject, pg, _ int) {
 		enough = enough || pg != lastPG && listed >= objects*namesPerSample
 		if enough {
 			stop()
@@ -99,8 +99,9 @@ func (s *objectStore) sample(ctx context.Context, pool uint32, objects int) ([]s
 				chosen.offer(o.Name, o.Size)
 			}
 		}
-	})
-	if err != nil && !enough {
+	}}
+	const oneLane = 1 // so that a PG ends before the next begins
+	if err := pages.run(listing, pool, oneLane); err != nil && !enough {
 		return nil, err
 	}
 	return chosen.result(), nil
