@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -166,7 +167,13 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 		printable.Writef(b, "removed %d files, %d directories, %d snapshots and %d schedules\n", r.Files, r.Dirs, r.Snapshots, r.Schedules)
 	}
 	var endsInSlash bool // as typed, before --direct rewrites it
-	cmd.PreRun = func(_ *cobra.Command, args []string) { endsInSlash = strings.HasSuffix(args[0], "/") }
+	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
+		endsInSlash = strings.HasSuffix(args[0], "/")
+		if last := filepath.Base(args[0]); last == "." || last == ".." { // as from `find .`, or a loop over `ls -a`
+			return fmt.Errorf("%q ends with %q, which rm -r refuses too: give the directory by its name", args[0], last)
+		}
+		return nil
+	}
 	return snapVerb(cmd, line, func(ctx context.Context, args []string) (snapsync.Removed, error) {
 		if !*yes {
 			return snapsync.Removed{}, describeLoss(ctx, args[0])
