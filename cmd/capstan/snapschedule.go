@@ -66,7 +66,7 @@ func replaceSchedule(cmd *cobra.Command, dir string, want wire.SnapSchedule) err
 	if err != nil {
 		return err
 	}
-	earlier, err := snapsync.List(dir, "scheduled-")
+	earlier, err := snapsync.List(dir, snapsync.ScheduledPrefix)
 	if err != nil {
 		return err
 	}

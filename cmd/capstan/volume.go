@@ -16,6 +16,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/snapsync"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/accounts"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
@@ -185,7 +186,7 @@ DIR/.snap/NAME. Nothing is moved or changed, and removing the volume leaves ever
 	return volumeVerb(cmd, line, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
 		v, err := m.Adopt(ctx, name, cmd.Flags().Arg(1), *readOnly)
 		snapshot := path.Base(v.Snapshot)
-		if err == nil && (strings.HasPrefix(snapshot, "scheduled-") || strings.HasPrefix(snapshot, string(mirrorname.Received))) {
+		if err == nil && (strings.HasPrefix(snapshot, snapsync.ScheduledPrefix) || strings.HasPrefix(snapshot, string(mirrorname.Received))) {
 			cmd.PrintErrln("warning: its schedule or mirror deletes that snapshot in time, and the volume's data with it: adopt a snapshot of your own")
 		}
 		return v, err

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,6 +17,9 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
+
+// ScheduledPrefix begins the name of each snapshot that a schedule has taken.
+const ScheduledPrefix = "scheduled-"
 
 // carrySnapshots gives the target the source's own snapshots before next, and deletes its copies of
 // those that are gone. The copies from another source stay.
@@ -41,8 +45,8 @@ func (r *round) carrySnapshots(next Snapshot) error {
 		}
 		isOther := taken != "" && taken != wanted[s.Name]
 		if !isOther || cmp.Or(carrier, history(targets).pairAfter(s), r.pair) != r.pair {
-			if isOther && wanted[s.Name] != "" {
-				r.checkNamesake(s)
+			if wanted[s.Name] != "" && taken != wanted[s.Name] {
+				r.checkNamesake(s, isOther)
 			}
 			delete(wanted, s.Name)
 			room--
@@ -69,12 +73,18 @@ func (r *round) carrySnapshots(next Snapshot) error {
 	return nil
 }
 
-// checkNamesake reports that a copy from another source has the name of one of this source's snapshots, unless that
-// snapshot is a copy of it, as after a switch.
-func (r *round) checkNamesake(kept Snapshot) {
+// checkNamesake reports that a snapshot of the target has the name of one of the source's snapshots, which is
+// therefore left out. That is no loss if the source's snapshot is the copy, as after a switch, or if a schedule has
+// taken both.
+func (r *round) checkNamesake(kept Snapshot, isCopy bool) {
+	const advice = "has the name of a snapshot of the source: delete it, so that the snapshot is copied"
 	original, err := r.source.noteOf(kept, carriedNote)
-	if err == nil && original != kept.Created.Format(time.RFC3339Nano) {
-		err = errors.New("this copy from an earlier source has the name of a snapshot of the source: delete it, so that the snapshot is copied")
+	switch {
+	case err != nil:
+	case isCopy && original != kept.Created.Format(time.RFC3339Nano):
+		err = errors.New("this copy from an earlier source " + advice)
+	case !isCopy && original == "" && !strings.HasPrefix(kept.Name, ScheduledPrefix):
+		err = errors.New("this snapshot of the target " + advice)
 	}
 	if err != nil {
 		r.leftOut++

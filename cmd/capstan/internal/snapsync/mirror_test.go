@@ -352,6 +352,19 @@ func TestMirrorCarriesSnapshotsOnRequest(t *testing.T) {
 	}
 }
 
+func TestARoundFailsIfTheTargetHasTakenTheNameOfASnapshot(t *testing.T) {
+	m := newMirror(t, earlier)
+	m.Snapshots = true
+	mustRound(t, m)
+	own := clustertest.Snapshot(t, m.Target, "before-upgrade")
+	clustertest.Snapshot(t, m.Source, "before-upgrade")
+	var named []string
+	m.OnFailure = func(path string, _ error) { named = append(named, path) }
+	if _, err := m.Round(t.Context()); !errors.Is(err, ErrIncomplete) || len(named) != 1 || named[0] != own {
+		t.Errorf("the round names %q: %v", named, err)
+	}
+}
+
 func TestMirrorFollowsRandomChanges(t *testing.T) {
 	m, rng := newMirror(t, nil), rand.New(rand.NewPCG(1, 2))
 	name := func() string {
