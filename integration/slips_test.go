@@ -173,8 +173,11 @@ var slips = map[string][]slip{
 		refused("$M/home/.snap/typo", "no such file"),
 	},
 	"snap rmtree": {
-		refused(".", "confirm with --yes"),
-		refused("--direct . --yes", fromTheRoot),
+		refused("../ann", "confirm with --yes"),
+		refused("--direct ./ann --yes", fromTheRoot),
+		refused(". --yes", "by its name"),
+		refused("$M/scratch/ann/../ --yes", "by its name"),
+		refused("--direct /scratch/. --yes", "by its name"),
 		refused("$M/link/../bob --yes", "symbolic link"),
 		refused(stopped("snap rmtree $M/scratch/ --yes"), "several users"),
 		refused(stopped("snap rmtree --direct /scratch/ --yes"), "several users"),
@@ -374,6 +377,7 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 		t.Errorf("the slips have changed this:\n%s\ninto this:\n%s", before, after)
 	}
 
+	s.must(`mkdir -p $T/dashes; touch $T/dashes/-q; capstan copy --exclude=-q $T/dashes $M/dashes; ! test -e $M/dashes/-q`)
 	s.must(`cd $M/link; capstan snap rmtree ../bob --yes; test -e $M/bob/f; ! test -e $M/scratch/bob`)
 }
 

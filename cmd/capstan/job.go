@@ -145,7 +145,7 @@ func (j *jobFlag) setFlags(job jobfile.Job) error {
 	case own.Changed("apply") && own.Lookup("apply").Value.String() == "false":
 		err = fmt.Errorf("%s cannot turn --apply off: disable the timer", jobfile.Options)
 	default:
-		err = checkSlips(j.cmd, job.Args)
+		err = checkSlips(j.cmd, job.Args, slices.Concat(os.Args, job.Options))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", job.Path, err)

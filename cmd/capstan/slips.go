@@ -41,8 +41,8 @@ func checkExclusive(cmd *cobra.Command) (err error) {
 }
 
 // checkSwallowed refuses a value that is one of the verb's flags. After `--exclude $UNSET --dry-run`, the
-// command would not be a dry run.
-func checkSwallowed(cmd *cobra.Command) (err error) {
+// command would not be a dry run. A value that the typed words join to its flag by "=" was not swallowed.
+func checkSwallowed(cmd *cobra.Command, typed []string) (err error) {
 	flags := cmd.Flags()
 	isFlag := func(word string) bool {
 		name, _, _ := strings.Cut(word, "=")
@@ -58,7 +58,8 @@ func checkSwallowed(cmd *cobra.Command) (err error) {
 		if list, isList := f.Value.(pflag.SliceValue); isList {
 			values = list.GetSlice()
 		}
-		if i := slices.IndexFunc(values, isFlag); f.Changed && i >= 0 {
+		isSwallowed := func(value string) bool { return isFlag(value) && !slices.Contains(typed, "--"+f.Name+"="+value) }
+		if i := slices.IndexFunc(values, isSwallowed); f.Changed && i >= 0 {
 			err = fmt.Errorf("--%s lacks its value, and has taken %s for it", f.Name, values[i])
 		}
 	})
@@ -94,8 +95,9 @@ func checkEmptyFlags(cmd *cobra.Command) (err error) {
 	return err
 }
 
-func checkSlips(cmd *cobra.Command, args []string) error {
-	if err := checkSwallowed(cmd); err != nil {
+// checkSlips takes the arguments, and all words from which they and the flags were parsed.
+func checkSlips(cmd *cobra.Command, args, typed []string) error {
+	if err := checkSwallowed(cmd, typed); err != nil {
 		return err
 	}
 	if err := checkExclusive(cmd); err != nil {

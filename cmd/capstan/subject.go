@@ -30,7 +30,7 @@ var (
 
 // prepareCommand runs before each verb.
 func prepareCommand(cmd *cobra.Command, args []string) error {
-	if err := checkSlips(cmd, args); err != nil {
+	if err := checkSlips(cmd, args, os.Args); err != nil {
 		return err
 	}
 	verb, _, _ := strings.Cut(verbOf(cmd), " ")

@@ -22,6 +22,8 @@ var (
 	homeOfUser = regexp.MustCompile(`^~([\w.@-]+)(?:/+(.*))?$`)
 	// wrapped finds a pattern within typographic quotes, or a line whose comment follows without a blank.
 	wrapped = regexp.MustCompile(`^[“‘„](.+)[”’“]$|^([^#]+)#\s`)
+	// quotedPart finds what a shell would have taken out of its quotes, as in `/home/*/"my data"`.
+	quotedPart = regexp.MustCompile(`"([^"]*[^"\\])"|'([^']*[^'\\])'|“([^”]+)”`)
 	// gluedFlag finds a flag that has become a part of a pattern, as when lines are joined without a blank.
 	gluedFlag = regexp.MustCompile(`--(?:exclude |[a-z-]+=|empty-dirs$)`)
 	// suffixWithComma finds the files of RCS and coverage.py, as in `*,v` and `*.py,cover`.
@@ -61,6 +63,10 @@ func doubtsAbout(rule *Rule) (doubts []doubt) {
 	}
 	if tight := innermostChoice.ReplaceAllStringFunc(plain, withoutBlanks); tight != plain {
 		doubts = append(doubts, doubt{patterns: []string{tight}, inChoice: true, advice: "leave out the blanks in {A,B}"})
+	}
+	if unquoted := quotedPart.ReplaceAllString(WithoutComment(text), "$1$2$3"); Bare(unquoted) != plain {
+		inChoice := combinations(unquoted) > 1
+		doubts = append(doubts, doubt{patterns: []string{unquoted}, inChoice: inChoice, advice: "leave out its quotes"})
 	}
 	choices := []string{plain}
 	if combinations(plain) > 1 && checkCost(plain) == nil {

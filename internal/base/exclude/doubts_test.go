@@ -40,6 +40,9 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 		"${TOP:-/x}/ann/envs":   "expanded ${TOP",
 		"envs *.keep":           "of its own",
 		"envs  # ticket 12":     "comment",
+		`*/"envs"`:              "quotes",
+		`'ann'/envs`:            "quotes",
+		`it's/ann's`:            "",
 		`"envs"`:                "quotes",
 		"$SCRATCH/ann/envs":     "expanded $SCRATCH",
 		"~/work/keep/a.keep":    "expanded ~",
@@ -72,7 +75,8 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 			}
 		}
 	}
-	for _, pattern := range []string{"{envs, *.keep}", "{/v, /ann/envs}", "{/v,/ann/envs},*.gone", "{v,$SCRATCH/ann/envs}"} {
+	for _, pattern := range []string{"{envs, *.keep}", "{/v, /ann/envs}", "{/v,/ann/envs},*.gone", "{v,$SCRATCH/ann/envs}",
+		`{"/ann/envs","/gone"}`, `{v,'envs'}`} {
 		if err := try(t, pattern, tree...); err == nil {
 			t.Errorf("the slip in %q passes", pattern)
 		}

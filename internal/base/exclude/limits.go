@@ -3,11 +3,14 @@ package exclude
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
 const (
 	maxPatternBytes = 4096
+	// The check of a path may look up each of its beginnings and each of its ends.
+	maxDepth = 128
 	// A pattern with wildcards takes kilobytes as a regular expression. Others take little more than their text.
 	maxPatterns      = 100_000
 	maxWildcards     = 10_000
@@ -52,9 +55,13 @@ func checkCost(pattern string) error {
 		return fmt.Errorf("its {A,B} stand for more than %d patterns: use a wildcard", maxCombinations)
 	case combinations(pattern) > 1 && combinations(pattern)*strings.Count(pattern, "/") > maxChosenNames:
 		return fmt.Errorf("the paths that its {A,B} stand for have more than %d names in all: use a wildcard", maxChosenNames)
+	case isTooDeep(pattern) && slices.ContainsFunc(Choices(pattern), isTooDeep):
+		return fmt.Errorf("its path has more than %d names", maxDepth)
 	}
 	return nil
 }
+
+func isTooDeep(pattern string) bool { return strings.Count(pattern, "/") > maxDepth }
 
 // combinations returns an upper bound on the patterns that the choices stand for, or a number above
 // maxCombinations. Each comma counts for the innermost group that is open.

@@ -32,8 +32,9 @@ var (
 	// expansion finds what a shell would expand. A $ within a name is usual, as in *$py.class.
 	expansion = regexp.MustCompile(`(?:^|[^\\])(\$\{[^}]*\}|\$\([^)]*\))|(?:^|[\s"'/={,._-])(\$[A-Za-z_]\w*(?:\.\S{2,3})?)`)
 	// ofWindows matches the names that Windows leaves at the top of a disk.
-	ofWindows = regexp.MustCompile(`(?i)^\$(recycle\.bin|windows\.~..)$`)
-	reference = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
+	ofWindows   = regexp.MustCompile(`(?i)^\$(recycle\.bin|windows\.~..)$`)
+	ownVariable = regexp.MustCompile(`CAPSTAN_[A-Z_]+`)
+	reference   = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
 	// memorySize matches the values of memoryLimit with which the Go runtime starts.
 	memorySize = regexp.MustCompile(`^(|off|\d{1,18}B?|\d{1,15}KiB|\d{1,12}MiB|\d{1,9}GiB|\d{1,6}TiB)$`)
 )
@@ -210,12 +211,26 @@ func (s Spec) checkLine(set setting, earlier map[string]setting) error {
 	if first, repeated := earlier[set.name]; repeated && first.value != set.value {
 		return fmt.Errorf("%s would replace the value from line %d: set it once", set.name, first.line)
 	}
+	if name := swallowedSetting(set.value, known); name != "" {
+		return fmt.Errorf("the value of %s contains %s=, which would not be set: give each setting a line of its own, and close "+
+			"each quote", set.name, name)
+	}
 	for _, used := range reference.FindAllStringSubmatch(set.value, -1) {
 		if slices.Contains(known, used[1]) {
 			return fmt.Errorf("$%s is not expanded in this file: write its value", used[1])
 		}
 	}
 	return checkExpansions(set.value)
+}
+
+// swallowedSetting names a setting that has become a part of another setting's value, or returns "".
+func swallowedSetting(value string, known []string) string {
+	for _, name := range slices.Concat(known, ownVariable.FindAllString(value, -1)) {
+		if strings.Contains(value, name+"=") {
+			return name
+		}
+	}
+	return ""
 }
 
 func checkExpansions(value string) error {
