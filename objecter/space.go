@@ -114,8 +114,9 @@ func (o *Objecter) Space(obj wire.ObjectID, n, want uint64) (SpaceState, <-chan 
 	state, unknown := SpaceGranted, false
 	for _, a := range accounts {
 		a.mu.Lock()
+		wasActive := a.active()
 		s := a.check(n, want, now)
-		due := a.due(now)
+		due := a.due(now) || !wasActive && a.active() // renewGrants may be asleep, and must wait for a refusal to end
 		a.mu.Unlock()
 		if s == SpaceUnknown {
 			unknown = true
