@@ -23,8 +23,12 @@ func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inS
 	var next []clustermap.Former
 	for _, f := range all {
 		isAwaited := f.Since != 0 && !m.StoreGone(f.Member)
-		if !slices.Contains(inSync, f.Member) && (f.Needed || isAwaited || undersized && f.Since == 0) {
+		switch {
+		case slices.Contains(inSync, f.Member):
+		case f.Needed || isAwaited:
 			next = append(next, f)
+		case undersized:
+			next = append(next, clustermap.Former{Member: f.Member})
 		}
 	}
 	if len(next) > clustermap.MaxFormer { // a member that left later has all that an earlier one has

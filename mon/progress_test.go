@@ -178,6 +178,18 @@ func TestAnOlderDiskNeedsMembersThatWereReplacedBeforeItsBoot(t *testing.T) {
 	}
 }
 
+func TestAnOlderDiskNeedsAwaitedMembersThatAreGone(t *testing.T) {
+	w := lastMember(t, &Finalize{Level7: true})
+	w.do(w.markAlone(wire.Version{Interval: 1, N: 7}))
+	w.do(bootOf(1, 2, 2))
+	w.do(bootOf(2, 2, 2))
+	cfg := w.cfg()
+	kept := nextFormer(w.s.OSD, wire.PGID{Pool: MetaPool}, cfg, cfg.InSync)
+	if len(kept) != 2 || kept[0].Since != 0 || kept[1].Since != 0 {
+		t.Errorf("a PG that lacks replicas remembers %+v of %+v", kept, cfg.Former)
+	}
+}
+
 func TestAnImageIsNoticedAfterItsOSDHasRunOnAnEmptyDisk(t *testing.T) {
 	w := lastMember(t, &Finalize{Level7: true})
 	report := func(logged uint64) {
