@@ -106,6 +106,19 @@ func followJournals(ctx context.Context, o Objects, p fsck.Params, ranks []wire.
 	return j, nil
 }
 
+// objects names those that each journal had at the start, including the object of its next entry.
+func (j *journals) objects() map[wire.Rank][]wire.ObjectID {
+	all := map[wire.Rank][]wire.ObjectID{}
+	for i, f := range j.followers {
+		pool, rank := f.tail.pool, f.tail.rank
+		all[rank] = []wire.ObjectID{headObject(pool, rank)}
+		for index := uint64(j.heads[i].Expire.Pos) / journal.ObjectBytes; index <= uint64(j.ends[i])/journal.ObjectBytes; index++ {
+			all[rank] = append(all[rank], journalObject(pool, rank, index))
+		}
+	}
+	return all
+}
+
 // advance reads all journals to their ends, at the same time.
 func (j *journals) advance(ctx context.Context) error {
 	var g errgroup.Group

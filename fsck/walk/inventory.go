@@ -28,6 +28,8 @@ type inventory struct {
 	headers map[wire.Ino]journaledHeader
 	exports map[wire.Ino]export // the names of subtree roots, which other ranks have
 
+	journalObjects map[wire.Rank][]wire.ObjectID // the head, and the objects from the first entry to the end
+
 	dirs       []wire.Ino // that have an object, in order
 	indexes    []uint64   // the sound objects of the index, in order
 	mu         sync.Mutex
@@ -95,6 +97,7 @@ func (inv *inventory) read(ctx context.Context, l *live, prog Progress, keep sel
 		return err
 	}
 	defer func() { err = errors.Join(err, journals.close()) }()
+	inv.journalObjects = journals.objects()
 	if err := inv.readObjects(ctx, l, prog, keep); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}

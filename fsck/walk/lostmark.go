@@ -54,6 +54,26 @@ func (w *wreck) marks() []wire.ObjOp {
 	return []wire.ObjOp{markLost(), setXattr(updatesLostXattr, []byte(w.summary()))}
 }
 
+// markRevivedJournals gives updatesLostXattr to each journal that has an object in a closed PG. An older copy of
+// such a journal is sound, but ends early.
+func (l *live) markRevivedJournals(ctx context.Context, inv *inventory) error {
+	for rank, objects := range inv.journalObjects {
+		if !slices.ContainsFunc(objects, l.losses.closed().cover) {
+			continue
+		}
+		head := headObject(l.p.MetaPool, rank)
+		_, err := inv.meta.do(ctx, head.Name, wire.ObjOp{Kind: wire.ObjGetXattr, Key: updatesLostXattr})
+		if errors.Is(err, syscall.ENODATA) { // else a salvage has said more
+			mark := setXattr(updatesLostXattr, []byte("a part of it was in a lost PG"))
+			err = l.change(ctx, mds.ObjectOp{Obj: head, Ops: []wire.ObjOp{mark}})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // addSalvaged lists the subtrees of a rank that has updatesLostXattr.
 func (s *survey) addSalvaged(ctx context.Context, inv *inventory, rank wire.Rank) error {
 	head := headObject(s.p.MetaPool, rank)

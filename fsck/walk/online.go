@@ -2,6 +2,7 @@ package walk
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,6 +20,9 @@ type OnlineOptions struct {
 	Losses []clustermap.Loss
 	// OnlyLosses leaves other damage alone: an OSD that is down may have a good copy.
 	OnlyLosses bool
+	// Confirmed says that no OSD can have newer metadata than the running OSDs. Only then does the repair cut off
+	// what the objects of a closed PG hold past the ends of their files.
+	Confirmed bool
 	// Recovered are files that a repair has found or extended. They are marked in reopened PGs too.
 	Recovered []wire.Ino
 	// Preserve, if set, returns once running ranks have journaled what they cache of damaged dirfrags.
@@ -34,10 +38,11 @@ type OnlineReport struct {
 	Holds         int        `json:"holds"`
 	SnapshotTable bool       `json:"snapshot_table"` // it was rebuilt, so the ranks must start again
 	MarkedObjects int        `json:"marked_objects"`
+	CutObjects    int        `json:"cut_objects"` // of an older copy, which had missed a truncation
 }
 
 // RepairOnline makes damaged metadata usable again, and marks the data of lost PGs, whether or not the
-// ranks run. It frees nothing. It reads all directories several times.
+// ranks run. It frees nothing that belongs to a file. It reads all directories several times.
 func RepairOnline(ctx context.Context, o SnapshotObjects, p fsck.Params, opt OnlineOptions) (*OnlineReport, error) {
 	l, err := withSnapshots(ctx, o, p)
 	if err != nil {
@@ -60,6 +65,11 @@ func RepairOnline(ctx context.Context, o SnapshotObjects, p fsck.Params, opt Onl
 	if slices.ContainsFunc(l.dataPools(), closed.inPool) {
 		if rep.MarkedObjects, err = l.markLost(ctx, opt.Progress, closed, nil); err != nil {
 			return rep, err
+		}
+		if opt.Confirmed {
+			if rep.CutObjects, err = l.cutSurvivors(ctx, opt.Progress); err != nil {
+				return rep, err
+			}
 		}
 	}
 	if len(opt.Recovered) == 0 || !slices.ContainsFunc(l.dataPools(), losses(opt.Losses).inPool) {
@@ -85,7 +95,7 @@ func (l *live) repairTree(ctx context.Context, opt OnlineOptions, closed losses,
 	if err != nil {
 		return err
 	}
-	if err := l.markRevived(ctx, inv); err != nil {
+	if err := errors.Join(l.markRevived(ctx, inv), l.markRevivedJournals(ctx, inv)); err != nil {
 		return err
 	}
 	selectHurt := func() map[wire.Ino]*hurtDir {

@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -316,6 +317,51 @@ func TestDataOfAnOlderCopyIsListedUnderAllItsNames(t *testing.T) {
 	m.accept()
 	m.wantListed(walk.CauseRevived)
 	m.wantWhole("/w/small", "/w/striped")
+}
+
+func TestARevivalRepeatsTheTruncationsThatItsCopyHasMissed(t *testing.T) {
+	m := newMixedTree(t)
+	const kept = 1000
+	original := m.content["/image/f"]
+	stale := func(name string, index uint64) {
+		m.do(wire.DataObject(m.p.DataPool, m.ino[name], index), wire.ObjOp{Kind: wire.ObjWrite, Off: 50_000, Len: 6, Data: []byte("secret")})
+	}
+	resize := func(name string, size int) {
+		_, err := m.cl.Setattr(m.k, m.find(name), client.SetAttr{Set: wire.SetSize, Attr: wire.SetAttr{Size: uint64(size)}})
+		m.must(err)
+		m.content[name] = append(bytes.Clone(m.content[name]), make([]byte, size)...)[:size]
+	}
+	resize("/image/f", kept)
+	m.whileStopped(func() {
+		stale("/image/f", 0)
+		stale("/image/f", 1)
+		stale("/w/small", 2)
+		opt := walk.OnlineOptions{OnlyLosses: true, Losses: []clustermap.Loss{closedLoss(m.p.DataPool)}}
+		for _, want := range []int{0, 3} {
+			rep, err := walk.RepairOnline(t.Context(), m.s, m.p, opt)
+			if m.must(err); rep.CutObjects != want {
+				t.Errorf("with confirmed metadata %v, %d objects are cut", opt.Confirmed, rep.CutObjects)
+			}
+			opt.Confirmed = true
+		}
+	})
+	resize("/image/f", 3*mixedObjectBytes)
+	resize("/w/small", 3*mixedObjectBytes)
+	m.content["/image/.snap/s/f"] = original
+	m.wantWhole("/image/f", "/image/.snap/s/f", "/w/small", "/w/striped")
+}
+
+func TestARevivedJournalListsTheTreeOfItsRank(t *testing.T) {
+	m := newMixedTree(t)
+	m.whileStopped(func() {
+		_, err := walk.RepairOnline(t.Context(), m.s, m.p, walk.OnlineOptions{OnlyLosses: true, Losses: []clustermap.Loss{closedLoss(m.p.MetaPool)}})
+		m.must(err)
+	})
+	list, err := ListDamage(t.Context(), m.l.Env, nil)
+	m.must(err)
+	if !slices.ContainsFunc(list, func(h walk.Hurt) bool { return h.Path == "/" && strings.Contains(h.Note, "journal of rank 0") }) {
+		t.Errorf("nothing says that the journal may lack changes: %+v", list)
+	}
 }
 
 // The first snapshot reads the pool that the file has left, and the second the other. Both lose their PG.

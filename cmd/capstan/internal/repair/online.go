@@ -124,6 +124,7 @@ func (s *objectStore) repairOnline(ctx context.Context, p fsck.Params, opt walk.
 	m := s.mon.OSDMap()
 	opt.Losses, s.barrier = m.Losses, max(s.barrier, m.Epoch)
 	opt.Preserve = s.preserve
+	opt.Confirmed = len(m.AwaitingPGs()) == 0
 	rep, err := walk.RepairOnline(ctx, s, p, opt)
 	if err != nil {
 		return nil, err
@@ -317,6 +318,7 @@ func (r *Repaired) Text() string {
 	line(r.Holds > 0, "stored %d holds of clones again", r.Holds)
 	line(r.SnapshotTable, "rebuilt the table of snapshots and restarted the ranks; clones keep their data, other snapshots and schedules may be gone")
 	line(r.MarkedObjects > 0, "marked %d objects as lost or outdated; reads of the lost ones fail with EIO", r.MarkedObjects)
+	line(r.CutObjects > 0, "cut %d objects of an older copy to the sizes of their files", r.CutObjects)
 	line(len(r.Reopened) > 0, "reopened pg %s", strings.Join(r.Reopened, ", "))
 	line(b.Len() > 0, "`capstan damage ls` lists the files")
 	line(b.Len() == 0 && len(r.Left) == 0, "no metadata needs a repair, and no PG is closed")
