@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -31,7 +32,7 @@ func (noKernel) Reached(_, _ *inode.Inode)                                  {}
 func (noKernel) Trust(*op.Op, *inode.Inode, string, *inode.Inode, *inode.Entry) {}
 func (noKernel) Expire(*op.Op, *inode.Inode, func(string) bool)                 {}
 func (noKernel) ExpireLeased(*op.Op)                                            {}
-func (noKernel) LosePages(*inode.Inode)                                         {}
+func (noKernel) LosePages(*op.Op, *inode.Inode) []author.Author                 { return nil }
 func (noKernel) Mounted() bool                                                  { return false }
 func (noKernel) Prunes() bool                                                   { return true }
 func (noKernel) Prune(...wire.Ino)                                              {}

@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -101,7 +102,7 @@ type mappedOutage struct {
 const mappedOutageSize = 200_000
 
 // beginMappedOutage maps a file of zeros, lets use touch the pages, and stops the mount.
-func beginMappedOutage(t *testing.T, use func(pages []byte)) mappedOutage {
+func beginMappedOutage(t *testing.T, use func(dir string, pages []byte)) mappedOutage {
 	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
 	a, b := c.Mount(), c.Mount()
 	f, err := os.Create(a + "/f")
@@ -112,7 +113,7 @@ func beginMappedOutage(t *testing.T, use func(pages []byte)) mappedOutage {
 	must(t, err)
 	t.Cleanup(func() { must(t, unix.Munmap(pages)) })
 	pid := server(t, c, a) // before the stores, since a child's close would write them back
-	use(pages)
+	use(a, pages)
 	stopProcess(t, pid)
 	return mappedOutage{file: f, pages: pages, other: b + "/f", pid: pid}
 }
@@ -130,7 +131,7 @@ func (m mappedOutage) rewrite(t *testing.T, flags int) (contents string) {
 func TestAReturnWritesNoOldStoresIntoAChangedFile(t *testing.T) {
 	for name, flags := range map[string]int{"in place": 0, "truncated": os.O_TRUNC} {
 		t.Run(name, func(t *testing.T) {
-			m := beginMappedOutage(t, func(pages []byte) { copy(pages[8192:], "stores") })
+			m := beginMappedOutage(t, func(_ string, pages []byte) { copy(pages[8192:], "stores") })
 			rewritten := m.rewrite(t, flags)
 			expectErrno(t, "fsync after the return", m.file.Sync(), unix.EIO)
 			if got, err := os.ReadFile(m.other); err != nil || string(got) != rewritten {
@@ -140,8 +141,28 @@ func TestAReturnWritesNoOldStoresIntoAChangedFile(t *testing.T) {
 	}
 }
 
+func TestLostStoresEndTheChangesOfTheirProgram(t *testing.T) {
+	var log *os.File
+	m := beginMappedOutage(t, func(dir string, pages []byte) {
+		var err error
+		log, err = os.Create(dir + "/log")
+		must(t, err)
+		_, err = log.WriteString(strings.Repeat("-", 10_000))
+		must(t, errors.Join(err, log.Sync()))
+		copy(pages[8192:], "result")
+		_, err = log.WriteString("done")
+		must(t, err)
+	})
+	m.rewrite(t, 0)
+	expectErrno(t, "fsync of the log", log.Sync(), unix.EIO)
+	t.Logf("close of the log: %v", log.Close())
+	if got, err := os.ReadFile(filepath.Dir(m.other) + "/log"); err != nil || strings.HasSuffix(string(got), "done") {
+		t.Errorf("the log of %d bytes announces a result that is lost: %v", len(got), err)
+	}
+}
+
 func TestAMappingWithoutStoresGoesOnAfterAReturn(t *testing.T) {
-	m := beginMappedOutage(t, func(pages []byte) { t.Logf("the mapping shows %d", pages[8192]) })
+	m := beginMappedOutage(t, func(_ string, pages []byte) { t.Logf("the mapping shows %d", pages[8192]) })
 	m.rewrite(t, 0)
 	testkit.Await(t, "the mapping shows the other host's write", func() bool { return m.pages[8192] == 'n' })
 	copy(m.pages[8192:], "stores")

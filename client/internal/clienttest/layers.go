@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/atime"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/extent"
@@ -119,7 +120,7 @@ func (Nothing) Reached(_, _ *inode.Inode)                                      {
 func (Nothing) Trust(*op.Op, *inode.Inode, string, *inode.Inode, *inode.Entry) {}
 func (Nothing) Expire(*op.Op, *inode.Inode, func(string) bool)                 {}
 func (Nothing) ExpireLeased(*op.Op)                                            {}
-func (Nothing) LosePages(*inode.Inode)                                         {}
+func (Nothing) LosePages(*op.Op, *inode.Inode) []author.Author                 { return nil }
 func (Nothing) Drop(*inode.Inode)                                              {}
 func (Nothing) Capped(*inode.Inode)                                            {}
 func (Nothing) LinksChanged(*inode.Inode)                                      {}

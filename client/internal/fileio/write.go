@@ -42,8 +42,9 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 // loseStores records a failed write-back. After an eviction or a crash, the stores may have been a copy, so
 // their authors are stopped as for any other lost change.
 func (f *Files) loseStores(h *inode.Handle, bytes uint64, cause error) {
-	number := h.Inode.LoseWrites(loss.Entry{Bytes: bytes, Cause: cause, By: h.Mappers()})
-	if !errors.Is(cause, op.ErrLost) {
+	isGone := errors.Is(cause, op.ErrLost) // the pages may be dropped, and must not be read again as if nothing had happened
+	number := h.Inode.LoseWrites(loss.Entry{Bytes: bytes, Cause: cause, By: h.Mappers(), Guards: isGone})
+	if !isGone {
 		return
 	}
 	openFile := h.Inode.Ino

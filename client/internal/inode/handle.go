@@ -193,7 +193,7 @@ func (h *Handle) Closer() author.Author { return h.closer }
 // file's handles for that.
 func (h *Handle) Mappers() []author.Author {
 	if m := h.Inode.Mapping; m != nil {
-		return m.mappers.Since(0)
+		return m.Mappers()
 	}
 	return []author.Author{h.Mapper()}
 }

@@ -40,6 +40,9 @@ func NewMapping(in *Inode, bases *pagebase.Cache[*Mapping]) *Mapping {
 	return m
 }
 
+// Mappers lists the programs that may have stored to the pages.
+func (m *Mapping) Mappers() []author.Author { return m.mappers.Since(0) }
+
 // Epoch identifies the latest period under Fb.
 func (m *Mapping) Epoch() pagebase.Epoch { return m.epoch }
 
@@ -128,6 +131,9 @@ func (m *Mapping) Waiting() int { return m.waiting }
 // AwaitFw surrounds such a wait.
 func (m *Mapping) AwaitFw(wait func() error) error {
 	m.waiting++
+	if m.Inode.Stranded { // the reclaim wants to know of dirty pages
+		m.Inode.Changed.Wake()
+	}
 	defer func() { m.waiting-- }()
 	return wait()
 }

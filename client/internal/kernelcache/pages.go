@@ -3,10 +3,12 @@ package kernelcache
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -260,15 +262,34 @@ func (c *Cache) Drop(in *inode.Inode, r extent.Range) <-chan struct{} {
 	return done
 }
 
-// LosePages gives up the stores that the kernel's pages of a file may hold. The write-back of a dirty page fails,
-// which reports the loss. The clean pages are dropped too, so a mapping that had no stores goes on without an error.
-func (c *Cache) LosePages(in *inode.Inode) {
-	if in.Mapping == nil {
-		return
+// LosePages gives up the stores that the kernel's pages of a file may hold, during a reclaim. The write-back of a dirty
+// page fails, which reports the loss. The clean pages are dropped too, so a mapping that had no stores goes on without
+// an error. LosePages returns the programs that may have made the stores, or nil if no page was dirty.
+func (c *Cache) LosePages(o *op.Op, in *inode.Inode) []author.Author {
+	m := in.Mapping
+	if m == nil {
+		return nil
 	}
-	in.Mapping.LosePages()
+	m.LosePages()
 	in.Save()
 	c.Drop(in, extent.Whole)
+	patience, stop := context.WithTimeout(context.Background(), dropLimit)
+	defer stop()
+	// A write-back waits for the reclaim. So the drop ends before the reclaim only if it meets no dirty page.
+	for drop := c.dropStale(in); m.Waiting() == 0 && patience.Err() == nil; {
+		if drop.done.Err() != nil {
+			return nil
+		}
+		changed := in.Changed.Next()
+		o.Unlocked(func() {
+			select {
+			case <-changed:
+			case <-drop.done.Done():
+			case <-patience.Done():
+			}
+		})
+	}
+	return m.Mappers()
 }
 
 // WriteBack waits for Drop.

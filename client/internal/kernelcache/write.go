@@ -33,12 +33,7 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 	write := func() error { return c.files.WriteData(o, h, data, off, fl.Append) }
 	switch {
 	case fl.FromMmap:
-		err := c.writeBack(o, in, data, off)
-		if err != nil && c.pager != nil { // the kernel takes the pages for clean, and would show the lost stores
-			in.Kernel.WrongPage()
-			c.Drop(in, r)
-		}
-		return err
+		return c.writeBack(o, in, data, off)
 	case fl.Cached:
 		if err := admitCachedWrite(o, in, r); err != nil {
 			return err

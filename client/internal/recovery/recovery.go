@@ -5,6 +5,7 @@ package recovery
 import (
 	"cmp"
 
+	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/filelock"
@@ -22,7 +23,7 @@ type Kernel interface {
 	VoidAttrs(o *op.Op, in *inode.Inode)
 	Expire(o *op.Op, dir *inode.Inode, pass func(name string) bool)
 	ExpireLeased(o *op.Op)
-	LosePages(in *inode.Inode)
+	LosePages(o *op.Op, in *inode.Inode) (authors []author.Author)
 }
 
 // Recovery is that of one client.

@@ -87,7 +87,8 @@ func (r *reclaim) awaitRestored(o *op.Op) {
 }
 
 // checkStores treats what a mapping may hold like buffered writes: the stores are lost if another host has changed
-// the file. Stores have no order, so they may precede every change, and all originals are then protected.
+// the file. Stores have no order, so they may precede every change. Their authors then keep no unsynced change, and
+// all originals are protected. That also holds without a dirty page, since a truncation makes the kernel drop pages.
 func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
 	if !f.mapped {
 		return
@@ -100,7 +101,9 @@ func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
 		return
 	}
 	if err != nil {
-		r.Kernel.LosePages(f.in)
+		for _, by := range r.Kernel.LosePages(o, f.in) {
+			r.cut(by, beforeAll)
+		}
 	}
 	if err != nil && !f.discarded || f.deletedByOthers() {
 		r.protectFrom(beforeAll)
