@@ -42,6 +42,10 @@ type Config struct {
 
 	// Growth, if set, lets a new client pass over a monitor that has returned from an old image.
 	Growth GrowthStore
+
+	// Patience, if set, ends Dial with context.DeadlineExceeded or the last error. It begins anew for as
+	// long as a leader is sending the first maps, or says that they wait for their turn.
+	Patience time.Duration
 }
 
 // Client is safe for use by any number of goroutines.
@@ -71,9 +75,8 @@ type Client struct {
 	tid        uint64
 	pending    map[uint64]*call
 
-	mismatch chan error // ends Dial
-
-	heard atomic.Int64 // pings since the last frame
+	mismatch chan error    // ends Dial
+	coming   chan struct{} // tells Dial that the first maps are on their way
 }
 
 type call struct {
@@ -88,36 +91,58 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if len(cfg.Addrs) == 0 {
 		return nil, errors.New("monc: no monitor addresses")
 	}
-	c := &Client{cfg: cfg, done: make(chan struct{}), pending: map[uint64]*call{}, mismatch: make(chan error, 1)}
+	c := &Client{cfg: cfg, done: make(chan struct{}), pending: map[uint64]*call{}, mismatch: make(chan error, 1), coming: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.maps.init()
 	c.growth.init(cfg.Growth)
 	c.auth.failed = make(chan error, 1)
 	go c.run()
-	select {
-	case <-c.maps.first:
-		return c, nil
-	case err := <-c.mismatch:
-		c.Close()
+	if err := c.awaitMaps(ctx); err != nil {
 		return nil, err
-	case err := <-c.auth.failed:
-		c.Close()
-		return nil, err
-	case <-ctx.Done():
-		c.Close()
-		c.mu.Lock()
-		err := c.lastErr
-		if c.leaderless {
-			err = ErrNoLeader
-		} else if c.passedOver != nil {
-			err = c.passedOver
-		}
-		c.mu.Unlock()
-		if err == nil || errors.Is(err, context.Canceled) { // Close has cancelled the last dial
-			err = ctx.Err()
-		}
-		return nil, fmt.Errorf("monc: no monitor of %v answers: %w", cfg.Addrs, err)
 	}
+	return c, nil
+}
+
+// awaitMaps waits for the first maps. It closes the client if they do not come.
+func (c *Client) awaitMaps(ctx context.Context) error {
+	for {
+		var tired <-chan time.Time
+		if c.cfg.Patience > 0 {
+			tired = time.After(c.cfg.Patience)
+		}
+		select {
+		case <-c.maps.first:
+			return nil
+		case <-c.coming:
+		case err := <-c.mismatch:
+			c.Close()
+			return err
+		case err := <-c.auth.failed:
+			c.Close()
+			return err
+		case <-tired:
+			return c.giveUp(context.DeadlineExceeded)
+		case <-ctx.Done():
+			return c.giveUp(ctx.Err())
+		}
+	}
+}
+
+// giveUp closes a client that has got no maps, and says why. It blames cause if it knows no better.
+func (c *Client) giveUp(cause error) error {
+	c.Close()
+	c.mu.Lock()
+	err := c.lastErr
+	if c.leaderless {
+		err = ErrNoLeader
+	} else if c.passedOver != nil {
+		err = c.passedOver
+	}
+	c.mu.Unlock()
+	if err == nil || errors.Is(err, context.Canceled) { // Close has cancelled the last dial
+		err = cause
+	}
+	return fmt.Errorf("monc: no monitor of %v answers: %w", c.cfg.Addrs, err)
 }
 
 // OSDMap is the newest one known; epoch 0 before the cluster is made.
@@ -284,7 +309,7 @@ func (c *Client) serve(to route) (served bool, err error) {
 		return false, fmt.Errorf("monc: %s: %w", to, err)
 	}
 	defer conn.Close()
-	c.heard.Store(0)
+	life := newPulse(conn)
 	if c.growth.mayHaveForked() {
 		_ = conn.SendNow(0, &wire.MonSubscribe{}) // asks for whole maps; a failure closes the connection
 	} else {
@@ -320,8 +345,8 @@ func (c *Client) serve(to route) (served bool, err error) {
 	for {
 		select {
 		case <-doubt:
-			if c.heard.Load() > 0 {
-				begin(c.whileSilent(to, conn))
+			if life.silent() {
+				begin(c.whileSilent(to, life))
 			}
 		case <-tryDirect:
 			begin(direct())
@@ -335,13 +360,35 @@ func (c *Client) serve(to route) (served bool, err error) {
 		case <-c.ctx.Done():
 			return true, ErrClosed
 		case <-ping.C:
-			if c.heard.Add(1) > silentPings {
-				return h.led.Load(), fmt.Errorf("monc: %s: silent", to)
+			if err := c.ping(h, life); err != nil {
+				return h.led.Load(), fmt.Errorf("monc: %s: %w", to, err)
 			}
-			c.subscribe(conn)
 			doubt = time.After(doubtAfter)
 		}
 	}
+}
+
+var errSilent = errors.New("silent")
+
+// ping asks the monitor for a sign of life, unless it has been silent for too long.
+func (c *Client) ping(h *handler, life *pulse) error {
+	answered := !life.silent()
+	if !life.ping() {
+		return errSilent
+	}
+	if h.led.Load() {
+		c.subscribe(life.conn)
+		return nil
+	}
+	// The first maps of this connection are still to come. Epoch 0 would ask for another copy.
+	_ = life.conn.SendNow(0, askForNoMaps()) // a failure closes the connection
+	if answered {
+		select {
+		case c.coming <- struct{}{}:
+		default:
+		}
+	}
+	return nil
 }
 
 func (c *Client) subscribe(conn *msgr.Conn) { _ = conn.SendNow(0, c.subscription()) }
@@ -372,13 +419,15 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 	if h.unfit {
 		return
 	}
-	h.c.heard.Store(0)
 	for i := range batch {
 		switch m := batch[i].Msg.(type) {
 		case *wire.MonMaps:
 			if h.unfit = !h.c.accepts(conn.Peer().Addr, m); h.unfit {
 				conn.Close()
 				return
+			}
+			if m.Queued {
+				continue
 			}
 			if err := h.completeKeys(m); err != nil { // a new connection begins with a whole map
 				h.c.cfg.Log.Warn().Err(err).Msg("the monitor's list of keys is unusable")

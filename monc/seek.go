@@ -21,14 +21,13 @@ type search struct {
 	lasts func() bool      // whether to go on once each route has had its turn; nil: no
 }
 
-// whileSilent searches for as long as conn brings no answer. That connection stays meanwhile, since
+// whileSilent searches for as long as a connection brings nothing. That connection stays meanwhile, since
 // the monitor may only be slow. A slow leader must not get further streams from all its peers, so the
 // routes that end at the same monitor are tried only if the network may be at fault.
-func (c *Client) whileSilent(current route, conn *msgr.Conn) search {
-	silent := func() bool { return c.heard.Load() > 0 }
-	return search{lasts: silent, tries: func(r route) bool {
+func (c *Client) whileSilent(current route, life *pulse) search {
+	return search{lasts: life.silent, tries: func(r route) bool {
 		otherMonitor := !r.relayed && r != current
-		return silent() && (otherMonitor || current.relayed || conn.Stalled())
+		return life.silent() && (otherMonitor || current.relayed || life.conn.Stalled())
 	}}
 }
 
@@ -98,7 +97,7 @@ func (c *Client) leads(ctx context.Context, r route) bool {
 		return false
 	}
 	defer caller.Close()
-	reply, _, err := caller.Call(ctx, c.subscription())
+	reply, _, err := caller.Call(ctx, askForNoMaps())
 	if no, ok := reply.(*wire.MonNotLeader); ok {
 		c.mu.Lock()
 		c.leaderless = no.Leader == ""

@@ -59,12 +59,17 @@ type header struct {
 
 	level wire.Level // not sent: the level to encode for; 0: the current one
 	front []byte     // not sent: the message, if it is encoded already
+
+	shared *[]byte // not sent: a field of the message that is written without a copy; see SendShared
 }
 
 func (h *header) size() int { return headerSize + int(h.frontLen) + int(h.dataLen) }
 
 // seal writes h into b[:headerSize]; the front must already follow it.
-func (h *header) seal(b []byte) {
+func (h *header) seal(b []byte) { h.sealParts(b, b[headerSize:headerSize+int(h.frontLen)]) }
+
+// sealParts is seal for a front that lies anywhere.
+func (h *header) sealParts(b []byte, front ...[]byte) {
 	b[0], b[1], b[2], b[3] = 'C', 'p', frameVersion, 0
 	le := binary.LittleEndian
 	le.PutUint16(b[4:], uint16(h.typ))
@@ -76,7 +81,9 @@ func (h *header) seal(b []byte) {
 	le.PutUint64(b[32:], h.ack)
 	le.PutUint32(b[40:], h.dataCRC)
 	crc := crc32.Update(0, castagnoli, b[:44])
-	crc = crc32.Update(crc, castagnoli, b[headerSize:headerSize+int(h.frontLen)])
+	for _, part := range front {
+		crc = crc32.Update(crc, castagnoli, part)
+	}
 	le.PutUint32(b[44:], crc)
 }
 

@@ -63,6 +63,9 @@ func (q *queue) appendSegment(b []byte) {
 
 // frame encodes one message with its data.
 func (q *queue) frame(h *header, m wire.Message, data [][]byte) (int, error) {
+	if h.shared != nil {
+		return q.sharedFrame(h, m), nil
+	}
 	before := q.bytes
 	small := int(h.dataLen) <= inlineData
 	need := headerSize + 256

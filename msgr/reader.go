@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"io"
 	"net"
+	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,6 +26,14 @@ type reader struct {
 	batch  [batchSize]Frame
 	heads  [batchSize]header
 	n      int
+
+	received atomic.Uint64 // bytes
+}
+
+func (d *reader) read(b []byte) (int, error) {
+	n, err := d.stream.Read(b)
+	d.received.Add(uint64(n))
+	return n, err
 }
 
 func (d *reader) init(nc net.Conn, lim Limits) {
@@ -123,7 +132,7 @@ func (d *reader) fill(want int) error {
 		d.w = copy(d.buf, d.buf[d.r:d.w])
 		d.r = 0
 	}
-	n, err := d.stream.Read(d.buf[d.w:])
+	n, err := d.read(d.buf[d.w:])
 	d.w += n
 	if n > 0 {
 		return nil
@@ -157,7 +166,7 @@ func (d *reader) direct(h *header) error {
 	d.r += n
 	sums := wire.SumBlocks(make([]uint32, 0, len(data)/wire.SumBytes), data[:n])
 	for n < len(data) {
-		k, err := d.stream.Read(data[n:min(len(data), n+sumStep)])
+		k, err := d.read(data[n:min(len(data), n+sumStep)])
 		if n += k; k > 0 {
 			sums = wire.SumBlocks(sums, data[len(sums)*wire.SumBytes:n])
 			continue

@@ -85,6 +85,10 @@ type MonMaps struct {
 	KeyChange *KeyMapChange `wire:"optional,6"` // in place of Keys
 
 	Voters *MonVoters `wire:"optional,7"` // with each MonMap
+
+	// Queued says that the maps wait for their turn, and will be pushed. Only MonMap and Voters come
+	// with it. A peer of a lower level gets a MonReply with EAGAIN instead.
+	Queued bool `wire:"optional,7"`
 }
 
 // MonVoters says whether a monitor is the only voter. A sole voter has returned from an old image if

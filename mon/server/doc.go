@@ -19,4 +19,5 @@
 // Locks: Daemon.admitting before Daemon.mu before lineageRecord.mu before fsm.mu.
 //
 // Start at server.go; serve.go is the conversation, fsm.go what raft calls, raft.go its set-up.
+// feed.go sends the maps, and mapqueue.go decides who waits for large ones.
 package server

@@ -45,6 +45,23 @@ func (d *Daemon) osdBytes(have wire.Epoch, m *clustermap.OSDMap, level wire.Leve
 	return 0, nil, made[key]
 }
 
+// fsEncodings holds the encodings of the newest FSMap by level.
+type fsEncodings struct {
+	of    *clustermap.FSMap
+	bytes [wire.CurrentLevel + 1][]byte
+}
+
+// fsBytes returns the encoding of m that all peers of a level share. The caller holds mu.
+func (d *Daemon) fsBytes(m *clustermap.FSMap, level wire.Level) []byte {
+	if d.encodedFS.of != m {
+		d.encodedFS = fsEncodings{of: m}
+	}
+	if d.encodedFS.bytes[level] == nil {
+		d.encodedFS.bytes[level] = m.EncodeFor(level)
+	}
+	return d.encodedFS.bytes[level]
+}
+
 // mayHaveMaps reports whether a peer gets newer OSDMaps than the one it is known to have. One of level
 // 3 compares its map with the fence floor itself. An older one that may have missed its blocklist
 // entry must keep its old epoch, by which the OSDs refuse it.

@@ -66,7 +66,7 @@ func (d *Daemon) begin() error {
 	if err := d.openRaft(how); err != nil {
 		return err
 	}
-	for _, loop := range []func(){d.watchLeadership, d.watchLeader, d.proposer, d.verifier, d.pusher, d.followServers, d.ticker, d.eventWriter, d.watchFollowers} {
+	for _, loop := range []func(){d.watchLeadership, d.watchLeader, d.proposer, d.verifier, d.pusher, d.mover, d.followServers, d.ticker, d.eventWriter, d.watchFollowers} {
 		d.loop(loop)
 	}
 	d.loop(d.watchFitness)

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/capstan-fs/capstan/mon"
@@ -18,8 +17,15 @@ type conn struct {
 
 	// Guarded by Daemon.mu.
 	subscribed bool
+	held
+	turn turn
+}
+
+// held is what a subscriber has, or will have when all that was sent has arrived.
+type held struct {
 	osd        wire.Epoch // newest sent
 	firstOSD   wire.Epoch // the first that it had or got; all that is known if it cannot use a delta
+	largeWhole bool       // the newest was sent as a large whole map, which a second copy would not improve
 	fs         wire.Epoch
 	mon        wire.Epoch
 	voters     *wire.MonVoters
@@ -126,6 +132,7 @@ func (h handler) Closed(c *msgr.Conn, _ error) {
 	}
 	delete(d.conns, cn.id)
 	delete(d.flush, cn)
+	d.mapQueue.leave(&cn.turn)
 	if d.leader != nil {
 		d.step(mon.Gone{From: cn.id})
 		d.flushAll(nil)
@@ -138,7 +145,7 @@ func (d *Daemon) known(c *msgr.Conn) *conn {
 		return cn
 	}
 	d.lastID++
-	cn := &conn{id: d.lastID, c: c}
+	cn := &conn{id: d.lastID, c: c, turn: newTurn(d.lastID, c)}
 	c.SetUser(cn)
 	d.conns[cn.id] = cn
 	return cn
@@ -270,90 +277,4 @@ func (d *Daemon) ticker() {
 			d.mu.Unlock()
 		}
 	}
-}
-
-// pusher sends maps when they have changed.
-func (d *Daemon) pusher() {
-	for {
-		select {
-		case <-d.ctx.Done():
-			return
-		case <-d.push:
-		}
-		if err := d.keys.Refresh(); err != nil {
-			d.fatal(err)
-		}
-		var queued []*msgr.Conn
-		d.mu.Lock()
-		if d.leader != nil {
-			s := d.fsm.now()
-			for _, cn := range d.conns {
-				if cn.subscribed && d.sendMaps(cn, s, false, 0) {
-					queued = append(queued, cn.c)
-				}
-			}
-		}
-		d.mu.Unlock()
-		for _, c := range queued {
-			c.Flush()
-		}
-	}
-}
-
-// subscribe answers with what is newer than the sender has. What was sent on this connection
-// counts as had, for it may be on its way; epoch 0 asks for everything again.
-func (d *Daemon) subscribe(cn *conn, m *wire.MonSubscribe, tid uint64) {
-	if !cn.subscribed || m.OSDEpoch == 0 {
-		cn.osd = m.OSDEpoch
-	}
-	if !cn.subscribed || m.FSEpoch == 0 {
-		cn.fs = m.FSEpoch
-	}
-	s := d.fsm.now()
-	if !cn.subscribed && m.MadeBy != 0 && s.OSD.Lacks(wire.SeenInMap{Epoch: m.OSDEpoch, MadeBy: m.MadeBy}) {
-		cn.osd, cn.fs = 0, 0 // the subscriber may have another history, which only whole maps can show it
-	}
-	cn.subscribed, cn.firstOSD = true, cmp.Or(cn.firstOSD, m.OSDEpoch)
-	d.sendMaps(cn, s, true, tid)
-	d.flush[cn] = struct{}{}
-}
-
-// sendMaps queues what cn lacks.
-func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
-	m := &wire.MonMaps{Cluster: s.OSD.Cluster}
-	withOSD := cn.mayHaveMaps(s.OSD)
-	if s.OSD.Epoch > cn.osd && withOSD {
-		m.OSDBase, m.OSDDelta, m.OSDFull = d.osdBytes(cn.osd, s.OSD, cn.c.Level())
-		always = true
-	}
-	if s.FS.Epoch > cn.fs {
-		m.FSMap = s.FS.EncodeFor(cn.c.Level())
-		always = true
-	}
-	voters := d.voters.current.Load()
-	if s.Mon.Epoch > cn.mon || voters != cn.voters {
-		m.MonMap = s.Mon.Encode()
-		m.Voters = voters
-		always = true
-	}
-	keys := d.addKeys(m, cn, s.Keys)
-	always = always || keys != nil
-	settings := cmp.Or(s.Settings, noSettings)
-	if settings != cn.settings && cn.c.Level() >= wire.Level3 {
-		m.Settings, always = settings, true
-	}
-	if s.Rates != cn.rates && cn.c.Level() >= wire.Level3 && cn.c.Peer().Instance.Kind == wire.KindClient {
-		m.Rates, always = ratesFor(cn.c.Identity(), s.Rates), true
-	}
-	if !always || cn.c.Send(tid, m) != nil {
-		return false
-	}
-	cn.settings, cn.rates = settings, s.Rates
-	cn.voters = voters
-	cn.keys = cmp.Or(keys, cn.keys)
-	if withOSD {
-		cn.osd, cn.firstOSD = max(cn.osd, s.OSD.Epoch), cmp.Or(cn.firstOSD, cn.osd, s.OSD.Epoch)
-	}
-	cn.fs, cn.mon = max(cn.fs, s.FS.Epoch), max(cn.mon, s.Mon.Epoch)
-	return true
 }

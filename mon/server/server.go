@@ -147,7 +147,11 @@ type Daemon struct {
 	queued chan struct{}
 	flush  map[*conn]struct{} // written to during this step
 
+	mapQueue     mapQueue
+	transferring chan struct{} // a transfer of large maps has begun
+
 	encoded   encodings
+	encodedFS fsEncodings
 	keyChange lastKeyChange
 	reports   int // under way
 
@@ -183,7 +187,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, wrap(err)
 	}
-	d := &Daemon{started: time.Now(), log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1), unfit: make(chan string),
+	d := &Daemon{started: time.Now(), log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1), unfit: make(chan string), transferring: make(chan struct{}, 1),
 		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
 	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Dir: cfg.Dir, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime,
 		AdmitServer: cfg.AdmitServer, Now: d.timeOfDay, Log: cfg.Log})
@@ -423,6 +427,7 @@ func (d *Daemon) resign() {
 	d.leader, d.queue = nil, nil
 	d.term++
 	clear(d.flush)
+	d.mapQueue = mapQueue{}
 	conns := d.conns
 	d.conns = map[mon.ConnID]*conn{}
 	addr := d.leaderAddr()

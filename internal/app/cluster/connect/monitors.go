@@ -124,10 +124,8 @@ func (e *Env) DialMonitorsVia(ctx context.Context, addr string) (*monc.Client, e
 }
 
 func (e *Env) dialMonitors(ctx context.Context, self wire.Instance, addrs []string) (*monc.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
 	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: addrs, OnMonMap: e.Monitors().Remember, Growth: e.Monitors(),
-		Self: msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}, Log: e.Log})
+		Self: msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}, Log: e.Log, Patience: 10 * time.Second})
 	if errors.Is(err, msgr.ErrFeatures) || errors.Is(err, msgr.ErrRefused) || msgr.AuthFailed(err) {
 		return nil, err
 	}
