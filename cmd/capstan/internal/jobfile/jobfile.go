@@ -32,9 +32,9 @@ var (
 	// expansion finds what a shell would expand. A $ within a name is usual, as in *$py.class.
 	expansion = regexp.MustCompile(`(?:^|[^\\])(\$\{[^}]*\}|\$\([^)]*\))|(?:^|[\s"'/={,._-])(\$[A-Za-z_]\w*(?:\.\S{2,3})?)`)
 	// ofWindows matches the names that Windows leaves at the top of a disk.
-	ofWindows   = regexp.MustCompile(`(?i)^\$(recycle\.bin|windows\.~..)$`)
-	ownVariable = regexp.MustCompile(`CAPSTAN_[A-Z_]+`)
-	reference   = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
+	ofWindows     = regexp.MustCompile(`(?i)^\$(recycle\.bin|windows\.~..)$`)
+	ownAssignment = regexp.MustCompile(`(CAPSTAN_[A-Z_]+)=`)
+	reference     = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
 	// memorySize matches the values of memoryLimit with which the Go runtime starts.
 	memorySize = regexp.MustCompile(`^(|off|\d{1,18}B?|\d{1,15}KiB|\d{1,12}MiB|\d{1,9}GiB|\d{1,6}TiB)$`)
 )
@@ -161,7 +161,7 @@ func clearBadVariables(values map[string]string) (problems []error) {
 func (s Spec) merge(settings []setting, getenv func(string) string) (values map[string]string, problems []error) {
 	last := map[string]setting{}
 	for _, set := range settings {
-		if err := s.checkLine(set, last); err != nil {
+		if err := s.checkLine(set, last, settings); err != nil {
 			problems = append(problems, fmt.Errorf("line %d: %w", set.line, err))
 		}
 		last[set.name] = set
@@ -200,7 +200,7 @@ func (s Spec) conflicts(set setting, inherited string) bool {
 	return matters && inherited != "" && inherited != set.value && !slices.ContainsFunc(s.Flags, isDefault)
 }
 
-func (s Spec) checkLine(set setting, earlier map[string]setting) error {
+func (s Spec) checkLine(set setting, earlier map[string]setting, all []setting) error {
 	known := s.settings()
 	if !slices.Contains(known, set.name) && !ofAnyProgram.MatchString(set.name) && !conf.IsVariable(set.name) && !s.Unit.uses[set.name] {
 		return fmt.Errorf("%s is no setting of this file, which has %s", set.name, strings.Join(known, ", "))
@@ -211,7 +211,7 @@ func (s Spec) checkLine(set setting, earlier map[string]setting) error {
 	if first, repeated := earlier[set.name]; repeated && first.value != set.value {
 		return fmt.Errorf("%s would replace the value from line %d: set it once", set.name, first.line)
 	}
-	if name := swallowedSetting(set.value, known); name != "" {
+	if name := s.swallowedSetting(set, all); name != "" {
 		return fmt.Errorf("the value of %s contains %s=, which would not be set: give each setting a line of its own, and close "+
 			"each quote", set.name, name)
 	}
@@ -224,10 +224,22 @@ func (s Spec) checkLine(set setting, earlier map[string]setting) error {
 }
 
 // swallowedSetting names a setting that has become a part of another setting's value, or returns "".
-func swallowedSetting(value string, known []string) string {
-	for _, name := range slices.Concat(known, ownVariable.FindAllString(value, -1)) {
-		if strings.Contains(value, name+"=") {
-			return name
+// The name of a directory may look like a setting, as in /lake/DATA_SOURCE=crm or /lake/SOURCE=crm.
+func (s Spec) swallowedSetting(set setting, all []setting) string {
+	if name := ownAssignment.FindStringSubmatch(set.value); name != nil {
+		return name[1]
+	}
+	isPath := slices.Contains(s.Args, set.name)
+	for _, name := range s.settings() {
+		// The job fails without an argument, so an argument cannot be lost unnoticed.
+		isSet := slices.Contains(s.Args, name) || slices.ContainsFunc(all, func(other setting) bool { return other.name == name })
+		parts := strings.Split(set.value, name+"=")
+		for _, before := range parts[:len(parts)-1] {
+			beginsWord := strings.TrimRight(before, " \t\r\n") != before
+			inFileName := isSet && !beginsWord && (isPath || strings.HasSuffix(before, "/"))
+			if !inFileName && !strings.HasSuffix(before, "_") {
+				return name
+			}
 		}
 	}
 	return ""

@@ -24,6 +24,8 @@ func TestAFileReadsAsInSystemd(t *testing.T) {
 	for text, want := range map[string]string{
 		"# comment\r\n\n ; another\nDIR = /it's \nCAPSTAN_CONF=/c\nGOMEMLIMIT=1GiB": `["/it's"] [] []`,
 		"#CAPSTAN_OPTS=-a \\\n# -b\nDIR=/s":                                         `["/s"] [] []`,
+		"DIR=/lake/DIR=a/SUBDIR=b/DAYS_UNUSED=3":                                    `["/lake/DIR=a/SUBDIR=b/DAYS_UNUSED=3"] [] []`,
+		"DIR=/s\nCAPSTAN_OPTS=-a /s/UNUSED=1\nUNUSED=9d":                            `["/s"] ["--unused=9d"] ["-a" "/s/UNUSED=1"]`,
 		"DIR=/s\nDIR=/s\nUNUSED='30d'":                                              `["/s"] ["--unused=30d"] []`,
 		"\ufeffDIR=/s\nexport CAPSTAN_OPTS=\"-a b\"":                                `["/s"] [] ["-a" "b"]`,
 		"DIR=/s\nCAPSTAN_OPTS=-a \\\n -b\n":                                         `["/s"] [] ["-a" "-b"]`,
@@ -48,6 +50,8 @@ func TestEveryLineMustHaveItsEffect(t *testing.T) {
 		"DIR='/s\nCAPSTAN_OPTS=--exclude a":             "line 1: a quote is never closed",
 		"export TZ=UTC CAPSTAN_OPTS=-a":                 "line 1: the value of TZ contains CAPSTAN_OPTS=",
 		"LANG=C.UTF-8CAPSTAN_CONF=/etc/b.conf":          "the value of LANG contains CAPSTAN_CONF=",
+		"DIR=/s/UNUSED=9d":                              "the value of DIR contains UNUSED=",
+		"DIR=/s UNUSED=9d\nUNUSED=1d":                   "the value of DIR contains UNUSED=",
 		"CAPSTAN_OPTS=--exclude aUNUSED=9d":             "the value of CAPSTAN_OPTS contains UNUSED=",
 		"TMPDIR=\"/tmp\nCAPSTAN_OPTS=\"-a\"":            "the value of TMPDIR contains CAPSTAN_OPTS=",
 		"DIR=/s\nCAPSTAN_OPTS=--exclude it's":           "CAPSTAN_OPTS: a quote is never closed",
