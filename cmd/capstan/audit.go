@@ -49,8 +49,9 @@ func withAuditCluster(cmd *cobra.Command, run func(cluster *audit.Cluster, args 
 	return cmd
 }
 
-// withAuditTarget completes a command whose argument is a path.
-func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) error) *cobra.Command {
+// withAuditTarget completes a command whose argument is a path. A command that takes something away follows
+// no user's symbolic link.
+func withAuditTarget(cmd *cobra.Command, takesAway bool, run func(*audit.Cluster, audit.Target) error) *cobra.Command {
 	isDirect := cmd.Flags().Bool("direct", false, directHelp)
 	cmd.Args = cobra.ExactArgs(1)
 	return withAuditCluster(cmd, func(cluster *audit.Cluster, args []string) error {
@@ -60,6 +61,9 @@ func withAuditTarget(cmd *cobra.Command, run func(*audit.Cluster, audit.Target) 
 			}
 		}
 		target, err := cluster.Resolve(cmd.Context(), args[0], *isDirect)
+		if err == nil && takesAway && !*isDirect {
+			err = target.CheckTyped(args[0])
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}
@@ -95,7 +99,7 @@ var auditStates = map[string]string{
 
 func auditSwitchCmd(use, short, value string) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short}
-	return withAuditTarget(cmd, func(cluster *audit.Cluster, dir audit.Target) error {
+	return withAuditTarget(cmd, value == auditlog.Off, func(cluster *audit.Cluster, dir audit.Target) error {
 		state, err := cluster.Set(cmd.Context(), dir, value)
 		if err != nil {
 			return fmt.Errorf("%s: %w", dir.Path, err)
@@ -117,7 +121,7 @@ Standard error says which records the log has dropped. Times are written as for 
 	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each record")
 	since := cmd.Flags().String("since", "", "show records from this `time` on")
 	user := cmd.Flags().String("user", "", "show only the records of this user's `name` or number")
-	return withAuditTarget(cmd, func(cluster *audit.Cluster, target audit.Target) (err error) {
+	return withAuditTarget(cmd, false, func(cluster *audit.Cluster, target audit.Target) (err error) {
 		report := audit.Report{Target: target, JSON: *asJSON, Out: cmd.OutOrStdout(), Note: func(text string) { cmd.PrintErrln(text) }}
 		if *since != "" {
 			if report.Since, err = inspect.ParseTime(*since, time.Now()); err != nil {

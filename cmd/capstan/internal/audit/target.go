@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/auditlog"
 	"github.com/capstan-fs/capstan/internal/base/dirquota"
 	"github.com/capstan-fs/capstan/internal/base/fullpath"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -62,6 +63,19 @@ func (c *Cluster) Resolve(ctx context.Context, given string, direct bool) (t Tar
 	}
 	t.audited = string(state) != auditlog.Off
 	return t, err
+}
+
+// CheckTyped fails unless the local path leads to the target without a symbolic link that a user controls.
+func (t *Target) CheckTyped(given string) error {
+	dir, err := nofollow.OpenTyped(given)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if wire.Ino(dir.Ino) != t.ino {
+		return errors.New("the path has just changed: run the command again")
+	}
+	return nil
 }
 
 var errSnapshot = errors.New("it is in a snapshot: give the path in the live tree")

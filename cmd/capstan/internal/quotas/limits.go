@@ -15,6 +15,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/base/dirquota"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -55,9 +56,14 @@ func (l Limits) applyTo(q *wire.OwnerQuota) (err error) {
 	return nil
 }
 
-// SetXattr sets one of the quota xattrs of a directory.
+// SetXattr sets one of the quota xattrs of a directory. For root it follows no symbolic link that a user controls.
 func SetXattr(dir, name, value string) error {
-	return explain(dir, unix.Setxattr(dir+"/", name, []byte(value), 0))
+	n, err := nofollow.OpenTyped(dir)
+	if err != nil {
+		return explain(dir, err)
+	}
+	defer n.Close()
+	return explain(dir, unix.Setxattr(n.ProcPath(), name, []byte(value), 0))
 }
 
 // directoryXattrs are in the order of Limits.
