@@ -41,6 +41,7 @@ func unmounted(dir, destination string) string {
 
 const (
 	fromTheRoot = "count from the root of the file system"
+	usersLink   = "a user controls this symbolic link"
 	twice       = "it takes one value"
 )
 
@@ -169,7 +170,10 @@ var slips = map[string][]slip{
 	"snap restore": {
 		refused("--direct .snap/s", fromTheRoot),
 		refused("$M/home", "snapshot"),
-		refused("$(ln -s /var $M/new/l; mkdir $M/new/.snap/s; echo $M/new/.snap/s/l/..)", "after the symbolic link"),
+		refused("$(ln -s /var $M/new/l; mkdir $M/new/.snap/s; echo $M/new/.snap/s/l/../tmp)", "after the symbolic link"),
+		refused("$M/scratch/.snap/s/ann/.. --no-backup", "by its name"),
+		refused(stopped("snap restore $M/scratch/.snap/s/ --no-backup"), "several users"),
+		refused(stopped("snap restore --direct /scratch/.snap/s/. --no-backup"), "several users"),
 		refused("$M/home/.snap/typo", "no such file"),
 	},
 	"snap rmtree": {
@@ -185,6 +189,8 @@ var slips = map[string][]slip{
 		refused("$M/new/.s3/keys --yes", "own records"),
 	},
 	"snap schedule": {
+		refused("$M/home/planted --every 1h --keep-last 1", usersLink),
+		refused("$M/home/planted --remove", usersLink),
 		refused("$M/new --protected=false", "--every"),
 		warned("$M/new --every 1h --keep-daily 9 --protected && capstan snap schedule $M/new --every 1h --keep-last 2",
 			"no longer has --keep-daily 9 --protected"),
@@ -209,8 +215,11 @@ var slips = map[string][]slip{
 			"truncate -s 5M $M/home/big && "+
 			"capstan quota set $M/home --user 2001 --soft-bytes 0 && capstan quota on $M/home --grace 7d", "than the grace period"),
 	},
-	"quota off": {refused("$M/home", "add --force"), refused("--direct . --force", fromTheRoot)},
+	"quota off": {refused("$M/home/planted --force", usersLink),
+		refused("$M/home", "add --force"), refused("--direct . --force", fromTheRoot)},
 	"quota set": {
+		refused("$M/home/planted --bytes 1M", usersLink),
+		refused("$M/home/planted --user 2001 --bytes 1M", usersLink),
 		warned("$M/home --user 2001 --soft-bytes 80 && capstan quota set $M/home --user 2001 --soft-bytes 0", "once the grace period has ended"),
 		warned("$M/home --bytes 2MiB && capstan quota rm $M/home", "holds 5 MiB, so nobody can write"),
 		warned("$M/home --user 2001 --bytes 100 && capstan quota set $M/home --user 2001 --bytes 1G", "cannot write there"),
@@ -223,6 +232,7 @@ var slips = map[string][]slip{
 		refused("--direct . --bytes 1G", fromTheRoot),
 	},
 	"quota rm": {
+		refused("$M/home/planted --user 2001", usersLink),
 		warned("$M/new", "had these limits: 1 GiB"),
 		warned("$M/home --user 2002", "had no limits"),
 		refused("--direct .", fromTheRoot),
@@ -252,7 +262,7 @@ var slips = map[string][]slip{
 	"s3 bucket add": {refused("bucket job", "no absolute path")},
 	"s3 bucket rm":  {refused("typo", "does not exist")},
 	"s3 key rm":     {refused("typo", "does not exist")},
-	"audit off":     {refused("--direct .", fromTheRoot)},
+	"audit off":     {refused("--direct .", fromTheRoot), refused("$M/home/planted", usersLink)},
 	"lost":          {refused("--accept typo", "no such file")},
 	"mount": {refused("-o subdir= $T/typo", "has no value"), refused("-o conf= $T/typo", "has no value"),
 		refused("-o subdir=. $T/typo", "begin the path with a slash"),
@@ -355,7 +365,8 @@ func TestNoSlipTakesAnythingAway(t *testing.T) {
 		capstan volume create vol --size 1G; head -c 100 /dev/zero >volumes/vol/f; capstan pool create other
 		capstan s3 bucket add shown /new; capstan volume adopt adopted /bob; mkdir -p $T/tree/volumes/adopted
 		mkdir -p $T/old $T/backup/{ann/job,gone} own; chown 2002 scratch/bob; chown 2003 $T/backup/gone; capstan quota set own --default-user --bytes 1G
-		mkdir -m 700 new/.s3 new/.s3/keys; touch new/.s3/keys/k; capstan sync .`)
+		mkdir -m 700 new/.s3 new/.s3/keys; touch new/.s3/keys/k
+		mkdir scratch/.snap/s; ln -s . home/planted; chown -h 2001 home/planted; capstan sync .`)
 	s.await(`capstan quota report $M/home --all | grep '^2001 .* 5 MiB' && capstan volume info vol | grep '100 B'`)
 	const state = `cd $M; find . -type f ! -name '*.mirror-lock' -printf '%p %s\n' | sort; ls home/.snap; capstan quota export home; capstan pool ls
 		capstan auth ls; capstan rate ls; capstan volume ls; capstan s3 bucket ls; capstan config ls; capstan snap schedules; cksum <$CAPSTAN_CONF`

@@ -133,11 +133,14 @@ func describeLacks(b *strings.Builder, s snapsync.Status) {
 	for _, path := range s.Lacks {
 		printable.Writef(b, "lacks %s\n", path)
 	}
+	for _, name := range s.LacksSnapshots {
+		printable.Writef(b, "lacks the source's snapshot %s\n", name)
+	}
 }
 
 func describeLosses(b *strings.Builder, prefix string, s snapsync.Status) {
 	for _, path := range s.Deleted {
-		printable.Writef(b, "%sdeleted %s, because the target has too many snapshots of undone changes\n", prefix, path)
+		printable.Writef(b, "%sdeleted %s of an interrupted round, because the target has too many snapshots of undone changes\n", prefix, path)
 	}
 	for _, path := range s.DeletedCopies {
 		printable.Writef(b, "%sdeleted %s, because the source no longer has that snapshot\n", prefix, path)

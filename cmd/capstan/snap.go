@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
@@ -132,7 +135,20 @@ Stop the directory's writers first. If it is interrupted, run it again.`}
 	skipXattrFlag(cmd, &copier.SkipXattrs)
 	cmd.Flags().BoolVar(&options.NoBackup, "no-backup", false, "lose the present state, which makes room on a full cluster or at a quota")
 	dryRun := cmd.Flags().BoolP("dry-run", "n", false, "only list the changes, as snap diff does")
+	var lacksName bool // as typed, before --direct rewrites the path
+	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
+		lacksName = strings.HasSuffix(args[0], "/") || filepath.Base(args[0]) == "."
+		if names := nofollow.Names(args[0]); len(names) > 0 && names[len(names)-1] == ".." { // as from a loop over `ls -a`
+			return fmt.Errorf(`%q ends with "..": give the directory by its name`, args[0])
+		}
+		return nil
+	}
 	snapVerb(cmd, describeRestore, func(ctx context.Context, args []string) (snapsync.Restored, error) {
+		if lacksName { // as after .snap/monday/$UNSET
+			if err := warnOfWideRestore(cmd, args[0]); err != nil {
+				return snapsync.Restored{}, err
+			}
+		}
 		return copier.Restore(ctx, args[0], options)
 	})
 	restore := cmd.RunE
@@ -150,6 +166,16 @@ Stop the directory's writers first. If it is interrupted, run it again.`}
 		return out.end(err)
 	}
 	return cmd
+}
+
+// warnOfWideRestore warns if the snapshot or the live directory holds directories of several owners.
+func warnOfWideRestore(cmd *cobra.Command, path string) error {
+	live, err := snapsync.LivePath(path)
+	if err != nil || !holdsSeveralOwners(path) && !holdsSeveralOwners(live) {
+		return err
+	}
+	harm := "the path ends in a slash or a dot, and this rolls back the directories of several users or groups"
+	return warnAndPause(cmd, harm, "end the path with the directory's name")
 }
 
 func describeRestore(b *strings.Builder, r snapsync.Restored) {

@@ -24,7 +24,8 @@ const (
 const (
 	BeforeRestore = "before-restore-"
 	Undone        = "undone-by-mirror-"
-	Superseded    = "undone-by-switch-" // by a promotion, or by a mirror that has changed its direction
+	Interrupted   = Undone + "interrupted-" // the changes followed a round that did not finish
+	Superseded    = "undone-by-switch-"     // by a promotion, or by a mirror that has changed its direction
 )
 
 // Name is that of one round.

@@ -2,14 +2,12 @@ package snapsync
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -29,24 +27,29 @@ func (r *round) carrySnapshots(next Snapshot) error {
 	if err := cmp.Or(sourceErr, targetErr); err != nil {
 		return err
 	}
-	wanted := map[string]string{}
+	wanted := map[string]lineage{}
 	for _, s := range sources {
-		wanted[s.Name] = s.Created.Format(time.RFC3339Nano)
+		l, err := r.source.lineageOf(s)
+		if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESTALE) { // a schedule has just deleted the snapshot
+			continue
+		} else if err != nil {
+			return err
+		}
+		wanted[s.Name] = l
 	}
 	room := wire.MaxSnapshots - r.Keep - maxUndone - spareSnapshots
 	for _, s := range targets {
 		if inHistory(s.Name) {
 			continue
 		}
-		taken, takenErr := r.target.noteOf(s, carriedNote)
-		carrier, carrierErr := r.target.noteOf(s, carrierNote)
-		if err := cmp.Or(takenErr, carrierErr); err != nil {
+		kept, err := r.target.lineageOf(s)
+		if err != nil {
 			return err
 		}
-		isOther := taken != "" && taken != wanted[s.Name]
-		if !isOther || cmp.Or(carrier, history(targets).pairAfter(s), r.pair) != r.pair {
-			if wanted[s.Name] != "" && taken != wanted[s.Name] {
-				r.checkNamesake(s, isOther)
+		isOther := kept.carried != "" && kept.carried != wanted[s.Name].taken
+		if !isOther || cmp.Or(kept.carrier, history(targets).pairAfter(s), r.pair) != r.pair {
+			if namesake, exists := wanted[s.Name]; exists {
+				r.checkNamesake(s, kept, namesake)
 			}
 			delete(wanted, s.Name)
 			room--
@@ -59,9 +62,9 @@ func (r *round) carrySnapshots(next Snapshot) error {
 	}
 	for _, s := range sources {
 		switch {
-		case wanted[s.Name] == "" || s.ID > next.ID:
+		case wanted[s.Name].taken == "" || s.ID > next.ID:
 		case room <= 0:
-			r.leftOut++
+			r.leftOut = append(r.leftOut, s.Name)
 			r.OnFailure(s.Path, errors.New("the target has no room for more snapshots"))
 		default:
 			room--
@@ -73,51 +76,38 @@ func (r *round) carrySnapshots(next Snapshot) error {
 	return nil
 }
 
-// checkNamesake reports that a snapshot of the target has the name of one of the source's snapshots, which is
-// therefore left out. That is no loss if the source's snapshot is the copy, as after a switch, or if a schedule has
-// taken both.
-func (r *round) checkNamesake(kept Snapshot, isCopy bool) {
-	const advice = "has the name of a snapshot of the source: delete it, so that the snapshot is copied"
-	original, err := r.source.noteOf(kept, carriedNote)
-	switch {
-	case err != nil:
-	case isCopy && original != kept.Created.Format(time.RFC3339Nano):
-		err = errors.New("this copy from an earlier source " + advice)
-	case !isCopy && original == "" && !strings.HasPrefix(kept.Name, ScheduledPrefix):
-		err = errors.New("this snapshot of the target " + advice)
+// checkNamesake reports a snapshot of the target that keeps the source's snapshot of that name from being copied.
+// That is no loss if both have one original, as after a switch, or if a schedule has taken the target's snapshot.
+func (r *round) checkNamesake(s Snapshot, kept, wanted lineage) {
+	if sameOriginal(kept, wanted) || kept.carried == "" && strings.HasPrefix(s.Name, ScheduledPrefix) {
+		return
 	}
-	if err != nil {
-		r.leftOut++
-		r.OnFailure(kept.Path, err)
+	what := "this snapshot of the target"
+	if kept.carried != "" {
+		what = "this copy from an earlier source"
 	}
+	r.leftOut = append(r.leftOut, s.Name)
+	r.OnFailure(s.Path, errors.New(what+" has the name of a snapshot of the source: delete it, so that the snapshot is copied"))
 }
 
-func (r *round) carry(s Snapshot, taken string) error {
+func (r *round) carry(s Snapshot, original lineage) error {
 	if err := r.advance(s); err != nil {
 		return err
 	}
 	if !r.doubts.IsEmpty() {
-		r.leftOut++
+		r.leftOut = append(r.leftOut, s.Name)
 	}
 	if err := r.noteLacks(); err != nil {
 		return err
 	}
-	if err := r.target.noteCarried(taken, r.pair); err != nil {
+	if err := r.target.noteCarried(original.copiedBy(r.pair)); err != nil {
 		return err
 	}
 	_, err := r.target.take(s.Name)
 	if err == nil {
 		r.status.Carried++
 	}
-	return errors.Join(err, r.target.noteCarried("", ""))
-}
-
-// noteCarried marks the next snapshot as a copy, or with empty values as none.
-func (d *liveDir) noteCarried(taken, pair string) error {
-	if err := writeNote(d.node, carrierNote, pair); err != nil {
-		return err
-	}
-	return writeNote(d.node, carriedNote, taken)
+	return errors.Join(err, r.target.noteCarried(lineage{}))
 }
 
 // carrySchedules gives the target those of the source, paused. Snapshots during a round would show no
@@ -206,12 +196,5 @@ func (d *liveDir) setSchedule(path string, s wire.SnapSchedule) error {
 		return err
 	}
 	defer dir.close()
-	if s.EverySeconds == 0 {
-		return dir.snapDir.RemoveXattr(wire.SnapScheduleXattr)
-	}
-	text, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
-	return dir.snapDir.SetXattr(wire.SnapScheduleXattr, string(text))
+	return dir.storeSchedule(s)
 }

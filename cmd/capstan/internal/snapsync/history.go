@@ -112,12 +112,17 @@ func findCommon(sources, targets history, pair, reverse string) (common, error) 
 // A mirror leaves notes in xattrs of the target, which its snapshots then have. They are in the namespace
 // trusted, or in user if the caller may not write that.
 const (
-	notePrefix  = "capstan.mirror."
-	lacksNote   = "lacks"   // where the target differs from the source, as treecopy.PathSet encodes it
-	carriedNote = "carried" // the snapshot is a copy of the source's that was taken at this time
-	carrierNote = "carrier" // the pair that has made that copy; absent before version 0.7.0
-	keepNote    = "keep"    // the number of rounds that the target retains
-	maxLacks    = 48 << 10
+	notePrefix   = "capstan.mirror."
+	lacksNote    = "lacks"    // where the target differs from the source, as treecopy.PathSet encodes it
+	carriedNote  = "carried"  // the snapshot is a copy of the source's that was taken at this time
+	carrierNote  = "carrier"  // the pair that has made that copy; absent before version 0.7.0
+	keepNote     = "keep"     // the number of rounds that the target retains
+	originNote   = "origin"   // when the first original of a chain of copies was taken; absent before version 0.7.0
+	leftOutNote  = "left-out" // the names of the source's snapshots that the round has not copied, with slashes between
+	promotedNote = "promoted" // the name of the snapshot of the last promotion, which may have been deleted
+
+	maxLacks   = 48 << 10
+	maxLeftOut = 32 // names in the note
 )
 
 var noteNamespaces = [...]string{"trusted.", "user."}
@@ -164,6 +169,25 @@ func (d *liveDir) lacksOf(s Snapshot) (*treecopy.PathSet, error) {
 	if !mirrorname.Parse(s.Name).Incomplete {
 		return &treecopy.PathSet{}, nil
 	}
-	text, err := d.noteOf(s, lacksNote)
-	return treecopy.DecodePaths(cmp.Or(text, "./")), err
+	text, textErr := d.noteOf(s, lacksNote)
+	leftOut, leftOutErr := d.leftOutOf(s)
+	if text == "" && len(leftOut) == 0 { // the note is lost, so any path may differ
+		text = "./"
+	}
+	return treecopy.DecodePaths(text), cmp.Or(textErr, leftOutErr)
+}
+
+// noteLeftOut precedes the target's snapshot of a round.
+func (d *liveDir) noteLeftOut(names []string) error {
+	text := strings.Join(names[:min(len(names), maxLeftOut)], "/")
+	return nofollow.Wrap("note the snapshots that the target lacks", writeNote(d.node, leftOutNote, text))
+}
+
+// leftOutOf names the source's snapshots that a received round has not copied.
+func (d *liveDir) leftOutOf(s Snapshot) ([]string, error) {
+	if !mirrorname.Parse(s.Name).Incomplete {
+		return nil, nil
+	}
+	text, err := d.noteOf(s, leftOutNote)
+	return nofollow.Names(text), err
 }

@@ -49,12 +49,14 @@ type Status struct {
 	// include all below them.
 	Lacks    []string `json:"lacks,omitempty"`
 	Promoted bool     `json:"promoted,omitempty"`
+	// LacksSnapshots names the first of the source's snapshots that the round has left out, or has copied in part.
+	LacksSnapshots []string `json:"lacks_snapshots,omitempty"`
 
 	// The rest is about one round.
 	Work
 	Undone
 	Carried int      `json:"carried_snapshots,omitempty"`
-	Deleted []string `json:"deleted_snapshots,omitempty"` // of undone changes, to make room
+	Deleted []string `json:"deleted_snapshots,omitempty"` // of interrupted rounds, to make room
 	// DeletedCopies are the target's copies of snapshots that the source no longer has.
 	DeletedCopies []string `json:"deleted_copies,omitempty"`
 	// KeptSchedules are the directories of the target whose schedules go on after a switch, and differ from the source's.
@@ -85,10 +87,15 @@ func (s *Status) read(target *liveDir) error {
 	if err != nil || last.ID == 0 {
 		return cmp.Or(err, fmt.Errorf("no mirror has completed a round in %q", target.path))
 	}
-	lacks, err := target.lacksOf(last)
+	lacks, lacksErr := target.lacksOf(last)
+	leftOut, leftOutErr := target.leftOutOf(last)
+	promoted, promotedErr := target.notesPromotion(last)
 	s.Snapshot, s.Taken = last.Path, mirrorname.Parse(last.Name).Taken
-	s.LagSeconds, s.Lacks, s.Promoted = time.Since(s.Taken).Seconds(), lacks.Paths(), h.promotion(last).ID != 0
-	return err
+	s.LagSeconds = time.Since(s.Taken).Seconds()
+	s.Lacks = lacks.Paths()
+	s.LacksSnapshots = leftOut
+	s.Promoted = promoted || h.promotion(last).ID != 0
+	return cmp.Or(lacksErr, leftOutErr, promotedErr)
 }
 
 // pairOf names a source and a target, in that order.
@@ -158,8 +165,8 @@ func (m *Mirror) Round(ctx context.Context) (_ Status, err error) {
 	case err != nil:
 	case len(r.status.Lacks) > 0:
 		err = fmt.Errorf("%w: it lacks %d entries, which the next one will try again", ErrIncomplete, len(r.status.Lacks))
-	case r.leftOut > 0:
-		err = fmt.Errorf("%w: %d of the source's snapshots are missing or not whole", ErrIncomplete, r.leftOut)
+	case len(r.leftOut) > 0:
+		err = fmt.Errorf("%w: %d of the source's snapshots are missing or not whole", ErrIncomplete, len(r.leftOut))
 	}
 	return r.status, err
 }

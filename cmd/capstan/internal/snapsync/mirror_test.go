@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
@@ -362,6 +363,75 @@ func TestARoundFailsIfTheTargetHasTakenTheNameOfASnapshot(t *testing.T) {
 	m.OnFailure = func(path string, _ error) { named = append(named, path) }
 	if _, err := m.Round(t.Context()); !errors.Is(err, ErrIncomplete) || len(named) != 1 || named[0] != own {
 		t.Errorf("the round names %q: %v", named, err)
+	}
+	s, err := m.Status()
+	if err != nil || !slices.Equal(s.LacksSnapshots, []string{"before-upgrade"}) || len(s.Lacks) > 0 || !strings.Contains(s.Snapshot, "incomplete") {
+		t.Errorf("the status is %+v, %v", s, err)
+	}
+
+	treetest.Must(t, os.Remove(own))
+	if s := mustRound(t, m); s.Carried != 1 || len(s.LacksSnapshots) > 0 || s.UndoneIn != "" {
+		t.Errorf("the next round has %+v", s)
+	}
+}
+
+func TestAChainOfMirrorsTellsCopiesFromNamesakes(t *testing.T) {
+	first := newMirror(t, earlier)
+	first.Snapshots = true
+	second, back := *first, *first
+	second.Source, second.Target = first.Target, first.Target+"2"
+	back.Source, back.Target = second.Target, first.Source
+	mustRound(t, first)
+	mustRound(t, &second)
+	own := clustertest.Snapshot(t, second.Target, "monday")
+	clustertest.Snapshot(t, first.Source, "monday")
+	mustRound(t, first)
+	expectRefusal(t, &second, "snapshots are missing")
+
+	treetest.Must(t, os.Remove(own))
+	mustRound(t, &second)
+	mustPromote(t, second.Target)
+	back.Overwrite = true
+	mustRound(t, &back)
+}
+
+func TestACopyWithoutAnOriginIsOfAnOlderOriginal(t *testing.T) {
+	copied := lineage{taken: "2026-01-04T00:00:00Z", carried: "2026-01-02T00:00:00Z"}
+	for taken, want := range map[string]bool{"2026-01-01T00:00:00Z": true, copied.carried: true, "2026-01-03T00:00:00Z": false} {
+		if got := sameOriginal(lineage{taken: taken, origin: taken}, copied); got != want {
+			t.Errorf("an original of %s: got %v", taken, got)
+		}
+	}
+}
+
+func TestAMirrorStopsRatherThanDeleteUndoneWork(t *testing.T) {
+	m := newMirror(t, earlier)
+	mustRound(t, m)
+	rework(t, m.Target)
+	work := mustRound(t, m).UndoneIn
+	for i := range maxUndone - 1 {
+		clustertest.Snapshot(t, m.Target, fmt.Sprint("undone-by-mirror-", i))
+	}
+	mustRound(t, m) // a round that undoes nothing needs no room
+	rework(t, m.Target)
+	expectRefusal(t, m, "only copy of somebody's work")
+	clustertest.Expect(t, work, later)
+	clustertest.Expect(t, m.Target, later)
+
+	treetest.Must(t, os.Remove(work))
+	mustRound(t, m)
+	clustertest.Expect(t, m.Target, earlier)
+}
+
+func TestWhatAnInterruptedRoundHasWrittenIsNamedSo(t *testing.T) {
+	m := newMirror(t, earlier)
+	name := mirrorname.Parse(filepath.Base(mustRound(t, m).Snapshot))
+	name.Kind = mirrorname.Sent
+	name.Taken = name.Taken.Add(time.Millisecond)
+	clustertest.Snapshot(t, m.Source, name.String())
+	rework(t, m.Target)
+	if s := mustRound(t, m); !strings.Contains(s.UndoneIn, mirrorname.Interrupted) {
+		t.Errorf("the changes are in %q", s.UndoneIn)
 	}
 }
 

@@ -17,6 +17,9 @@ const (
 	// maxUndone limits the snapshots of undone changes, which users of the target could otherwise pile up
 	// until no round can take one.
 	maxUndone = wire.MaxSnapshots - MaxKeep - spareSnapshots
+	// keptLeftovers is how many snapshots of interrupted rounds never make room for people's changes. People who
+	// go on writing to a target may have begun while a round was interrupted.
+	keptLeftovers = maxUndone / 2
 	// maxInterrupted limits the lasting snapshots of one switch whose rollbacks do not finish.
 	maxInterrupted = 3
 	// baseSuffix names the state after the rollback of a switch.
@@ -28,33 +31,49 @@ type rollback struct {
 	to              Snapshot
 	saveAs          string // begins the name of the snapshot that keeps the present state, if that differs
 	saveIfUnchanged bool
+	makeRoom        func() error // unless nil, it precedes the first change, and its error prevents the rollback
 }
 
 // planRollback takes where the two common snapshots differ. In a reversal, the round will also remove
 // that from the target, because the source never got it.
-func planRollback(targets history, c common, switched bool, lacks *treecopy.PathSet) rollback {
-	saveAs := undonePrefix(targets, c.target, switched)
-	return rollback{c.target, saveAs, c.reversed && !lacks.IsEmpty() && saveAs == mirrorname.Superseded}
+func planRollback(targets history, c common, switched, interrupted bool, lacks *treecopy.PathSet) rollback {
+	saveAs := undonePrefix(targets, c.target, switched, interrupted)
+	return rollback{to: c.target, saveAs: saveAs, saveIfUnchanged: c.reversed && !lacks.IsEmpty() && saveAs == mirrorname.Superseded}
 }
 
 // undonePrefix chooses how the target's changes since a snapshot are kept. People's work is kept for good.
-// Once that is saved, a repeated round undoes the writes of a failed one, and such snapshots expire.
-func undonePrefix(targets history, since Snapshot, switched bool) string {
+// A round that follows an interrupted round undoes the mirror's own writes, and only such snapshots expire.
+func undonePrefix(targets history, since Snapshot, switched, interrupted bool) string {
 	if since.ID == 0 { // no mirror has written here
 		return mirrorname.Superseded
 	}
 	workBegan := max(since.ID, targets.promotion(since).ID)
 	saved := slices.DeleteFunc(targets.beginning(mirrorname.Superseded), func(s Snapshot) bool { return s.ID < workBegan })
-	if !switched || len(saved) >= maxInterrupted || strings.HasSuffix(saved.last().Name, baseSuffix) {
-		return mirrorname.Undone
+	switch {
+	case switched && len(saved) < maxInterrupted && !strings.HasSuffix(saved.last().Name, baseSuffix):
+		return mirrorname.Superseded
+	case interrupted:
+		return mirrorname.Interrupted
 	}
-	return mirrorname.Superseded
+	return mirrorname.Undone
 }
 
-// expiredUndone leaves room for one more.
-func expiredUndone(targets history) history {
-	undone := targets.beginning(mirrorname.Undone)
-	return undone[:max(0, len(undone)+1-maxUndone)]
+// expiredUndone returns the snapshots that make room for a new snapshot whose name begins with saveAs. The result
+// is false if there is no room, because the other snapshots may have the only copy of somebody's work.
+func expiredUndone(targets history, saveAs string) (_ history, hasRoom bool) {
+	excess := len(targets.beginning(mirrorname.Undone)) + 1 - maxUndone
+	if excess <= 0 || saveAs == mirrorname.Superseded {
+		return nil, true
+	}
+	leftovers := targets.beginning(mirrorname.Interrupted)
+	expendable := len(leftovers)
+	if saveAs != mirrorname.Interrupted {
+		expendable -= keptLeftovers
+	}
+	if expendable < excess {
+		return nil, false
+	}
+	return leftovers[:excess], true
 }
 
 // outdatedRounds spares the last complete round, which may have the only good copy of what later ones lack.

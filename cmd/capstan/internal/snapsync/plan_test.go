@@ -22,6 +22,7 @@ func historyOf(words string) (h history) {
 		"saved":    mirrorname.Superseded,
 		"base":     mirrorname.Superseded + baseSuffix,
 		"undone":   mirrorname.Undone,
+		"leftover": mirrorname.Interrupted,
 	}
 	for word := range strings.FieldsSeq(words) {
 		h = append(h, Snapshot{ID: h.last().ID + 1, Name: names[word]})
@@ -45,7 +46,7 @@ func TestWorkIsSavedForGoodOnceForEachSwitch(t *testing.T) {
 		{"round saved base promoted", 0, true, mirrorname.Superseded},
 	} {
 		h := historyOf(c.targets)
-		plan := planRollback(h, common{target: h[c.common], reversed: c.switched}, c.switched, treecopy.DecodePaths("./"))
+		plan := planRollback(h, common{target: h[c.common], reversed: c.switched}, c.switched, false, treecopy.DecodePaths("./"))
 		if plan.to.ID != h[c.common].ID || plan.saveAs != c.want || plan.saveIfUnchanged != (c.want == mirrorname.Superseded) {
 			t.Errorf("%+v: got %+v", c, plan)
 		}
@@ -54,20 +55,42 @@ func TestWorkIsSavedForGoodOnceForEachSwitch(t *testing.T) {
 
 func TestWhichSnapshotsARoundDeletes(t *testing.T) {
 	for targets, want := range map[string][]int{
-		"round":                              nil,
-		"round round round":                  {1, 2},
-		"round round partial partial":        {1, 3},
-		"foreign saved base undone round":    nil,
-		"promoted sent round":                {2, 1},
-		strings.Repeat("undone ", maxUndone): {1},
+		"round":                           nil,
+		"round round round":               {1, 2},
+		"round round partial partial":     {1, 3},
+		"foreign saved base undone round": nil,
+		"promoted sent round":             {2, 1},
 	} {
 		h := historyOf(targets)
 		var got []int
-		for _, s := range slices.Concat(expiredUndone(h), outdatedRounds(h, forth, back, 1)) {
+		for _, s := range outdatedRounds(h, forth, back, 1) {
 			got = append(got, int(s.ID))
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("%.40s: it deletes %v, want %v", targets, got, want)
+		}
+	}
+}
+
+func TestOnlyTheLeftoversOfInterruptedRoundsExpire(t *testing.T) {
+	for _, c := range []struct {
+		undone, leftovers int
+		saveAs            string
+		expired           int
+		hasRoom           bool
+	}{
+		{maxUndone - 1, 0, mirrorname.Undone, 0, true},
+		{maxUndone, 0, mirrorname.Undone, 0, false},
+		{maxUndone, 0, mirrorname.Interrupted, 0, false},
+		{maxUndone, 0, mirrorname.Superseded, 0, true},
+		{maxUndone - 1, 1, mirrorname.Undone, 0, false},
+		{maxUndone - 1, 1, mirrorname.Interrupted, 1, true},
+		{1, maxUndone - 1, mirrorname.Undone, 1, true},
+	} {
+		h := historyOf(strings.Repeat("undone ", c.undone) + strings.Repeat("leftover ", c.leftovers))
+		expired, hasRoom := expiredUndone(h, c.saveAs)
+		if hasRoom != c.hasRoom || !slices.Equal(expired, h[c.undone:][:c.expired]) {
+			t.Errorf("%+v: got %v, %v", c, expired, hasRoom)
 		}
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
@@ -35,6 +38,9 @@ func (c Copier) Promote(ctx context.Context, path string) (p Promotion, _ error)
 		return Promotion{}, err
 	}
 	defer lock.Close()
+	if err := target.renewPromotion(); err != nil {
+		return Promotion{}, err
+	}
 	h, err := target.history()
 	if err != nil {
 		return Promotion{}, err
@@ -48,24 +54,64 @@ func (c Copier) Promote(ctx context.Context, path string) (p Promotion, _ error)
 			return p, fmt.Errorf("%q is not promoted: %w", path, incomplete)
 		}
 	}
-	p.Schedules, err = c.goLive(target, mirrorname.Parse(last.Name))
+	p.Schedules, err = c.goLive(target, last)
 	if err = cmp.Or(err, p.read(target)); err == nil && len(p.Lacks) > 0 {
 		err = fmt.Errorf("it is promoted, but its last round lacked %d entries", len(p.Lacks))
 	}
 	return p, errors.Join(err, incomplete)
 }
 
-// goLive marks a target as promoted, and returns how many schedules it has resumed.
-func (c Copier) goLive(target *liveDir, round mirrorname.Name) (resumed int, _ error) {
-	h, err := target.history()
+// promotionName names the snapshot which shows that a target has become live after a round.
+func promotionName(round Snapshot) string {
+	name := mirrorname.Parse(round.Name)
+	name.Kind = mirrorname.Promoted
+	name.Incomplete = false
+	return name.String()
+}
+
+// markPromoted leaves a snapshot, which the ranks and older versions see, and a note, which outlasts that snapshot.
+// A top directory that is locked or has no room for xattrs gets only the snapshot.
+func (d *liveDir) markPromoted(last Snapshot) error {
+	h, err := d.history()
 	if err != nil {
-		return 0, err
+		return err
 	}
-	round.Kind, round.Incomplete = mirrorname.Promoted, false
-	if len(h.beginning(round.String())) == 0 {
-		if _, err := target.take(round.String()); err != nil {
-			return 0, err
+	name := promotionName(last)
+	if len(h.beginning(name)) == 0 {
+		if _, err := d.take(name); err != nil {
+			return err
 		}
+	}
+	err = writeNote(d.node, promotedNote, name)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		return nil
+	}
+	return nofollow.Wrap("note the promotion of "+d.path, err)
+}
+
+// notesPromotion reports whether the note says that the directory has become live after its last round.
+func (d *liveDir) notesPromotion(last Snapshot) (bool, error) {
+	note, err := readNote(d.node, promotedNote)
+	return last.ID != 0 && note == promotionName(last), nofollow.Wrap(d.path, err)
+}
+
+// renewPromotion takes the snapshot of a promotion again if somebody has deleted that snapshot.
+func (d *liveDir) renewPromotion() error {
+	h, err := d.history()
+	if err != nil {
+		return err
+	}
+	last := h.received("").last()
+	if promoted, err := d.notesPromotion(last); err != nil || !promoted {
+		return err
+	}
+	return d.markPromoted(last)
+}
+
+// goLive marks a target as promoted after its last round, and returns how many schedules it has resumed.
+func (c Copier) goLive(target *liveDir, last Snapshot) (resumed int, _ error) {
+	if err := target.markPromoted(last); err != nil {
+		return 0, err
 	}
 	schedules, err := target.schedules()
 	failures := 0
@@ -84,5 +130,5 @@ func (c Copier) goLive(target *liveDir, round mirrorname.Name) (resumed int, _ e
 	if failures > 0 {
 		err = fmt.Errorf("%d schedules stay paused: run it again", failures)
 	}
-	return resumed, errors.Join(err, writeNote(target.node, lacksNote, ""), target.noteCarried("", ""))
+	return resumed, errors.Join(err, writeNote(target.node, lacksNote, ""), target.noteCarried(lineage{}))
 }

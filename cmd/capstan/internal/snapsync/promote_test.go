@@ -2,6 +2,7 @@ package snapsync
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -54,10 +55,33 @@ func TestThereAndBackTwice(t *testing.T) {
 	}
 }
 
+// tidy deletes the snapshots that restores and promotions have taken.
+func tidy(t *testing.T, dir string) {
+	t.Helper()
+	list, err := List(dir, "")
+	treetest.Must(t, err)
+	for _, s := range list {
+		if mirrorname.Promotes(s.Name) {
+			treetest.Must(t, os.Remove(s.Path))
+		}
+	}
+}
+
 func TestNoWayOfSwitchingLetsTheMirrorUndoWork(t *testing.T) {
 	for name, switchOver := range map[string]func(*testing.T, *Mirror, Status){
 		"restore": func(t *testing.T, _ *Mirror, s Status) {
 			treetest.Must(t, os.Remove(mustRestore(t, s.Snapshot).Before))
+		},
+		"restore of an own snapshot": func(t *testing.T, m *Mirror, _ Status) {
+			mustRestore(t, clustertest.Snapshot(t, m.Target, "monday"))
+			tidy(t, m.Target)
+		},
+		"restore from above": func(t *testing.T, m *Mirror, _ Status) {
+			mustRestore(t, clustertest.Snapshot(t, filepath.Dir(m.Target), "monday")+"/target")
+		},
+		"deleted promotion": func(t *testing.T, m *Mirror, _ Status) {
+			mustPromote(t, m.Target)
+			tidy(t, m.Target)
 		},
 		"restore of 0.3.0": func(t *testing.T, m *Mirror, _ Status) {
 			clustertest.Snapshot(t, m.Target, stamped(mirrorname.BeforeRestore))
@@ -132,6 +156,17 @@ func TestASwitchKeepsTheSchedulesOfBothSites(t *testing.T) {
 	for dir, want := range own {
 		if got, err := Schedule(dir); err != nil || got != want {
 			t.Errorf("%s has %+v, %v; want %+v", dir, got, err, want)
+		}
+	}
+}
+
+func TestAScheduleIsOfTheDirectoryThatTheKernelMeans(t *testing.T) {
+	dir := newTree(t, files{"a/current": "-> ../b/run", "b/run/": ""})
+	want := wire.SnapSchedule{EverySeconds: 86400, Last: 3, UID: 1001}
+	treetest.Must(t, SetSchedule(dir+"/a/current/..", want))
+	for path, want := range map[string]wire.SnapSchedule{"/a": {}, "/b": want, "/a/current/..": want} {
+		if got, err := Schedule(dir + path); err != nil || got != want {
+			t.Errorf("%s has %+v, %v; want %+v", path, got, err, want)
 		}
 	}
 }

@@ -113,7 +113,10 @@ func (x *restoration) run() error {
 	}
 	p, err := x.planWithRoom()
 	if errors.Is(err, errNoSnapshot) && errors.Is(err, os.ErrPermission) && len(x.at.below) > 0 {
-		return x.restoreBelow(undo)
+		if err := x.restoreBelow(undo); err != nil {
+			return err
+		}
+		return x.promoteTarget(x.at.below)
 	}
 	if err != nil {
 		return errors.Join(err, undo())
@@ -136,10 +139,49 @@ func (x *restoration) run() error {
 		return err
 	}
 	x.result.KeptQuota = !treecopy.SkipsSettings(x.SkipXattrs) && p.changes > 0 && !sameQuota(x.source, x.live)
-	if name := mirrorname.Parse(x.at.name); name.Kind == mirrorname.Received && len(x.at.below) == 0 {
-		x.result.Promoted = true
-		_, err = x.goLive(x.at.liveDir, name)
+	for depth := range len(x.at.below) + 1 {
+		if err := x.promoteTarget(x.at.below[:depth]); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// promoteTarget keeps a mirror from undoing the restore, if the directory at these names below the snapshot's root
+// is the target of a mirror.
+func (x *restoration) promoteTarget(names []string) error {
+	path := filepath.Join(x.at.path, filepath.Join(names...))
+	n, err := x.at.Descend(names)
+	if err != nil {
+		return nofollow.Wrap(path, err)
+	}
+	if !hasSnapDir(n) { // an ordinary entry hides the snapshots, so no mirror can write here
+		n.Close()
+		return nil
+	}
+	dir, err := liveDirOf(n, path)
+	if err != nil {
+		return err
+	}
+	defer dir.close()
+	h, err := dir.history()
+	if errors.Is(err, os.ErrPermission) { // the caller may only pass through this directory
+		return nil
+	}
+	last := h.received("").last()
+	if err != nil || last.ID == 0 {
+		return err
+	}
+	wasLive, err := dir.notesPromotion(last)
+	if err != nil {
+		return err
+	}
+	wasLive = wasLive || len(h.beginning(promotionName(last))) > 0
+	if wasLive && mirrorname.Parse(x.at.name).Kind != mirrorname.Received {
+		return nil
+	}
+	x.result.Promoted = true
+	_, err = x.goLive(dir, last)
 	return err
 }
 

@@ -30,6 +30,11 @@ func (c Copier) rollBack(ctx context.Context, dir *liveDir, plan rollback, undon
 	if ctx.Err() != nil || diffErr == nil && s.changes == 0 && !plan.saveIfUnchanged {
 		return nil, errors.Join(ctx.Err(), dir.remove(saved))
 	}
+	if plan.makeRoom != nil {
+		if err := plan.makeRoom(); err != nil {
+			return nil, errors.Join(err, dir.remove(saved))
+		}
+	}
 	*undone = Undone{UndoneIn: saved.Path, UndoneChanges: s.changes}
 	cp := c.newCopy(source, dir.node, dir.path, &treecopy.Update{Base: base, Renames: s.renames})
 	if err = cp.Run(ctx); plan.saveAs != mirrorname.Superseded || err != nil && !errors.Is(err, treecopy.ErrIncomplete) {

@@ -28,13 +28,16 @@ type round struct {
 	switched bool              // people have worked in the target
 
 	status  Status
-	leftOut int // of the source's snapshots
+	leftOut []string // the names of the source's snapshots that the target lacks, or has only in part
 }
 
 func (r *round) run() (err error) {
 	var pairErr, reverseErr error
 	r.pair, pairErr = pairOf(r.source, r.target)
 	r.reverse, reverseErr = pairOf(r.target, r.source)
+	if err := r.target.renewPromotion(); err != nil {
+		return err
+	}
 	sources, sourceErr := r.source.history()
 	targets, targetErr := r.target.history()
 	if err := cmp.Or(pairErr, reverseErr, sourceErr, targetErr); err != nil {
@@ -45,9 +48,6 @@ func (r *round) run() (err error) {
 		return refusal
 	}
 	r.switched = refusal != nil || c.reversed
-	if err := r.expireUndone(targets); err != nil {
-		return err
-	}
 	if c.target.ID == 0 {
 		if current, err := r.copyFirst(sources, targets); err != nil || current {
 			return err
@@ -56,7 +56,7 @@ func (r *round) run() (err error) {
 		return err
 	}
 	if refusal != nil && r.status.UndoneIn == "" && c.reversed { // the paths may be swapped, and the round deletes the common snapshot
-		saved, err := r.target.take(stamped(undonePrefix(targets, c.target, true)))
+		saved, err := r.target.take(stamped(undonePrefix(targets, c.target, true, false)))
 		if err != nil {
 			return err
 		}
@@ -84,8 +84,15 @@ func (r *round) takeNext() (Snapshot, error) {
 	return r.source.take(name.String())
 }
 
-func (r *round) expireUndone(targets history) error {
-	for _, s := range expiredUndone(targets) {
+// makeRoom precedes a snapshot of undone changes whose name begins with saveAs.
+func (r *round) makeRoom(targets history, saveAs string) error {
+	expired, hasRoom := expiredUndone(targets, saveAs)
+	if !hasRoom {
+		return fmt.Errorf("the target has changed again, and its %d snapshots %q may have the only copy of somebody's work: "+
+			"stop the writers there, save what they need, and delete those snapshots",
+			len(targets.beginning(mirrorname.Undone)), r.target.shown(mirrorname.Undone+"*"))
+	}
+	for _, s := range expired {
 		if err := r.target.remove(s); err != nil {
 			return err
 		}
@@ -111,7 +118,11 @@ func (r *round) copyFirst(sources, targets history) (current bool, _ error) {
 		return false, fmt.Errorf("the target %q is not empty, and is no mirror of %q: %w", r.Target, r.Source, errNoCommon)
 	}
 	if entries > 0 {
-		saved, err := r.target.take(stamped(undonePrefix(targets, beginning, r.switched)))
+		saveAs := undonePrefix(targets, beginning, r.switched, begun)
+		if err := r.makeRoom(targets, saveAs); err != nil {
+			return false, err
+		}
+		saved, err := r.target.take(stamped(saveAs))
 		if err != nil {
 			return false, err
 		}
@@ -145,17 +156,18 @@ func (r *round) returnTo(c common, sources, targets history) (err error) {
 	}
 	r.base = c.source
 	r.thorough = !c.reversed && mirrorname.Parse(sent.Name).Kind != mirrorname.Sent && r.source.isCurrent()
-	if err := r.source.remove(slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID == c.source.ID })...); err != nil {
-		return err
-	}
+	// The source's snapshot of an unfinished round shows whose changes the target has, so it outlasts the rollback.
+	unused := slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID == c.source.ID })
+	plan := planRollback(targets, c, r.switched, unused.last().ID > c.source.ID, r.doubts)
+	plan.makeRoom = func() error { return r.makeRoom(targets, plan.saveAs) }
 	quiet := r.Copier
 	quiet.OnFailure = nil // the next step tries those again
-	failed, err := quiet.rollBack(r.ctx, r.target, planRollback(targets, c, r.switched, r.doubts), &r.status.Undone)
+	failed, err := quiet.rollBack(r.ctx, r.target, plan, &r.status.Undone)
 	r.doubts.AddAll(failed.Paths())
-	if errors.Is(err, treecopy.ErrIncomplete) {
-		return nil
+	if err != nil && !errors.Is(err, treecopy.ErrIncomplete) {
+		return err
 	}
-	return err
+	return r.source.remove(unused...)
 }
 
 // advance makes the live target equal to a snapshot of the source, except at r.doubts.
@@ -211,10 +223,13 @@ func (r *round) finish(next Snapshot) error {
 	if err := r.ctx.Err(); err != nil {
 		return err
 	}
-	if err := r.target.noteCarried("", ""); err != nil {
+	if err := r.target.noteCarried(lineage{}); err != nil {
 		return err
 	}
 	if err := r.noteLacks(); err != nil {
+		return err
+	}
+	if err := r.target.noteLeftOut(r.leftOut); err != nil {
 		return err
 	}
 	keep, err := r.retained()
@@ -222,7 +237,8 @@ func (r *round) finish(next Snapshot) error {
 		return err
 	}
 	name := mirrorname.Parse(next.Name)
-	name.Kind, name.Incomplete = mirrorname.Received, !r.doubts.IsEmpty()
+	name.Kind = mirrorname.Received
+	name.Incomplete = !r.doubts.IsEmpty() || len(r.leftOut) > 0
 	if _, err := r.target.take(name.String()); err != nil {
 		return err
 	}

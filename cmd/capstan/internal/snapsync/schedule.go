@@ -28,18 +28,14 @@ func Schedule(dir string) (s wire.SnapSchedule, _ error) {
 	}
 }
 
-// SetSchedule replaces it. The zero value removes it.
+// SetSchedule replaces the schedule of a directory. The zero value removes the schedule.
 func SetSchedule(dir string, s wire.SnapSchedule) error {
-	text, jsonErr := json.Marshal(s)
-	snapDir, err := SnapDir(dir)
-	switch {
-	case err != nil || jsonErr != nil:
-		return errors.Join(err, jsonErr)
-	case s.EverySeconds == 0:
-		err = unix.Removexattr(snapDir, wire.SnapScheduleXattr)
-	default:
-		err = unix.Setxattr(snapDir, wire.SnapScheduleXattr, text, 0)
+	live, err := openLive(dir)
+	if err != nil {
+		return err
 	}
+	defer live.close()
+	err = live.storeSchedule(s)
 	if errors.Is(err, unix.EINVAL) && (s.Protected || s.Expendable) {
 		return fmt.Errorf("schedule of %q: a protected or expendable one needs a mount of version 0.4.0: %w", dir, err)
 	}
@@ -47,4 +43,16 @@ func SetSchedule(dir string, s wire.SnapSchedule) error {
 		return explain(fmt.Errorf("schedule of %q: %w", dir, err))
 	}
 	return nil
+}
+
+// storeSchedule removes a schedule that has no period.
+func (d *liveDir) storeSchedule(s wire.SnapSchedule) error {
+	if s.EverySeconds == 0 {
+		return d.snapDir.RemoveXattr(wire.SnapScheduleXattr)
+	}
+	text, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	return d.snapDir.SetXattr(wire.SnapScheduleXattr, string(text))
 }

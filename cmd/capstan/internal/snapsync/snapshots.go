@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/fullpath"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -54,7 +55,11 @@ func SnapDir(dir string) (string, error) {
 	if err := unix.Statfs(dir+"/.", &fs); err != nil {
 		return "", &os.PathError{Op: "open", Path: dir, Err: err}
 	}
-	snapDir := filepath.Join(dir, wire.SnapDirName)
+	cleaned, err := cleanPath(dir)
+	if err != nil {
+		return "", err
+	}
+	snapDir := filepath.Join(cleaned, wire.SnapDirName)
 	switch err := unix.Lstat(snapDir, &st); {
 	case fs.Type != unix.FUSE_SUPER_MAGIC || errors.Is(err, unix.ENOENT):
 		return "", noSnapDir(dir, &fs)
@@ -64,6 +69,18 @@ func SnapDir(dir string) (string, error) {
 		return "", fmt.Errorf("%q is an ordinary entry, which hides the snapshots: rename it", snapDir)
 	}
 	return snapDir, nil
+}
+
+// cleanPath is filepath.Clean, unless a ".." after a symbolic link would then lead to another directory.
+func cleanPath(dir string) (string, error) {
+	meant, err := os.Stat(dir)
+	if err != nil {
+		return "", err
+	}
+	if cleaned, err := os.Stat(filepath.Clean(dir)); err == nil && os.SameFile(meant, cleaned) {
+		return filepath.Clean(dir), nil
+	}
+	return fullpath.Of(dir)
 }
 
 func describe(path string) (Snapshot, error) {
