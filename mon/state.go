@@ -261,10 +261,10 @@ type stateRecord struct {
 	Mon      []byte
 	Level    wire.Level `wire:"optional"`
 
-	Servers *ServerTable  `wire:"optional"`
-	Keys    *keyring.Ring `wire:"optional"`
-	Trash   Trash         `wire:"optional"`
-	Policy  *Policy       `wire:"optional,3"`
+	Servers *ServerTable    `wire:"optional"`
+	Keys    *keyring.Record `wire:"optional"`
+	Trash   Trash           `wire:"optional"`
+	Policy  *Policy         `wire:"optional,3"`
 
 	Notes *NoteTable `wire:"optional,3"`
 
@@ -280,7 +280,7 @@ type stateRecord struct {
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events, Rates: s.Rates, Leadership: s.leadership, Progress: s.progress})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys.Record(), Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events, Rates: s.Rates, Leadership: s.leadership, Progress: s.progress})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -294,7 +294,7 @@ func DecodeState(b []byte) (s State, err error) {
 	s.Level, s.Settings, s.Rates = rec.Level, rec.Settings, rec.Rates
 	s.leadership = rec.Leadership
 	s.progress = rec.Progress
-	s.Keys, s.Trash, s.Policy, s.Notes = rec.Keys, rec.Trash, rec.Policy, rec.Notes
+	s.Keys, s.Trash, s.Policy, s.Notes = rec.Keys.Ring(), rec.Trash, rec.Policy, rec.Notes
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

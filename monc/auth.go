@@ -4,13 +4,14 @@ import (
 	"errors"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // mapObserver is a msgr.Network that authenticates. Either map may be nil.
 type mapObserver interface {
-	ObserveMaps(*wire.KeyMap, *clustermap.MonMap)
+	ObserveMaps(*keyring.Roster, *clustermap.MonMap)
 }
 
 // authWatch lets Dial give up on a wrong key at once, but not on one misconfigured monitor.
@@ -35,13 +36,15 @@ func (w *authWatch) dialled(err error, monitors int) {
 	}
 }
 
-// completeKeys turns a change of the key map into the whole map.
-func (h *handler) completeKeys(m *wire.MonMaps) (err error) {
-	if m.KeyChange != nil {
-		m.Keys, err = m.KeyChange.Apply(h.keys)
+// takeKeys returns the roster that m brings, whole or as a change. It returns nil if m has none.
+func (h *handler) takeKeys(m *wire.MonMaps) (_ *keyring.Roster, err error) {
+	switch {
+	case m.KeyChange != nil:
+		h.keys, err = h.keys.After(m.KeyChange)
+	case m.Keys != nil:
+		h.keys = keyring.RosterOf(m.Keys)
+	default:
+		return nil, nil
 	}
-	if m.Keys != nil {
-		h.keys = m.Keys
-	}
-	return err
+	return h.keys, err
 }

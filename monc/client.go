@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -46,6 +47,9 @@ type Config struct {
 	// Patience, if set, ends Dial with context.DeadlineExceeded or the last error. It begins anew for as
 	// long as a leader is sending the first maps, or says that they wait for their turn.
 	Patience time.Duration
+
+	// OnlyCalls spares a short-lived client the OSDMap and the FSMap, which both stay at epoch 0.
+	OnlyCalls bool
 }
 
 // Client is safe for use by any number of goroutines.
@@ -310,7 +314,7 @@ func (c *Client) serve(to route) (served bool, err error) {
 	}
 	defer conn.Close()
 	life := newPulse(conn)
-	if c.growth.mayHaveForked() {
+	if c.growth.mayHaveForked() && !c.cfg.OnlyCalls {
 		_ = conn.SendNow(0, &wire.MonSubscribe{}) // asks for whole maps; a failure closes the connection
 	} else {
 		c.subscribe(conn)
@@ -394,6 +398,9 @@ func (c *Client) ping(h *handler, life *pulse) error {
 func (c *Client) subscribe(conn *msgr.Conn) { _ = conn.SendNow(0, c.subscription()) }
 
 func (c *Client) subscription() *wire.MonSubscribe {
+	if c.cfg.OnlyCalls {
+		return askForNoMaps()
+	}
 	m := &wire.MonSubscribe{}
 	if o := c.OSDMap(); o != nil {
 		m.OSDEpoch, m.MadeBy = o.Epoch, o.Seen().MadeBy
@@ -410,8 +417,8 @@ type handler struct {
 	led    atomic.Bool
 	err    error
 	closed chan struct{}
-	keys   *wire.KeyMap // the last on this connection
-	unfit  bool         // nothing that this monitor says counts
+	keys   *keyring.Roster // the last on this connection
+	unfit  bool            // nothing that this monitor says counts
 }
 
 // Frames takes in maps and replies.
@@ -429,7 +436,8 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 			if m.Queued {
 				continue
 			}
-			if err := h.completeKeys(m); err != nil { // a new connection begins with a whole map
+			keys, err := h.takeKeys(m)
+			if err != nil { // a new connection begins with a whole map
 				h.c.cfg.Log.Warn().Err(err).Msg("the monitor's list of keys is unusable")
 				conn.Close()
 				return
@@ -441,6 +449,9 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 			if err := h.c.takeMaps(m); err != nil {
 				h.c.cfg.Log.Warn().Err(err).Msg("maps from monitor are unusable, asking for whole ones")
 				_ = conn.Send(0, &wire.MonSubscribe{})
+			}
+			if o, ok := h.c.cfg.Net.(mapObserver); ok { // also when the other maps are unusable: keys are sent once
+				o.ObserveMaps(keys, h.c.mon.Load())
 			}
 		case *wire.MonNotLeader:
 			h.c.mu.Lock()

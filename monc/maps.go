@@ -39,9 +39,6 @@ func (c *Client) OnMaps(f func(*clustermap.OSDMap, *clustermap.FSMap)) {
 // a monitor that has just become leader may still send what an earlier one sent before.
 // Maps of another history are taken whatever their epochs, so that their users can stop (R14).
 func (c *Client) takeMaps(m *wire.MonMaps) error {
-	if o, ok := c.cfg.Net.(mapObserver); ok { // also when the other maps are unusable: keys are sent once
-		defer func() { o.ObserveMaps(m.Keys, c.mon.Load()) }()
-	}
 	c.maps.mu.Lock()
 	defer c.maps.mu.Unlock()
 	if len(m.MonMap) > 0 { // first, since it is not sent again with the whole maps that an error asks for

@@ -44,7 +44,7 @@ var allowed = map[string][]string{
 	"fsck":               {"mds", "journal", "wire", "internal/base/owners", "internal/base/lostdata"}, // mds: the records of a rank's objects
 
 	"msgr":     {"wire"},
-	"monc":     {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
+	"monc":     {"clustermap", "msgr", "wire", "internal/shell/auth/keyring"}, // the line to the monitors that daemons and clients share
 	"objecter": {"clustermap", "msgr", "wire", "monc"},
 	"fuse": {"client", "wire", "fuse/guard", "fuse/internal/batch", "fuse/internal/inotify",
 		"fuse/internal/hold", "fuse/internal/pathfd", "fuse/internal/replay", "fuse/internal/thread", "internal/shell/mountapi"},
@@ -92,7 +92,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "internal/rankjournal", "internal/triage", "internal/tolerance", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/sessiontable", "internal/base/rate", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "internal/rankjournal", "internal/triage", "internal/tolerance", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/base/ordset", "internal/app/tracecheck", "internal/base/usage", "internal/base/sessiontable", "internal/base/rate", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

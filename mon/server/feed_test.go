@@ -140,6 +140,22 @@ func TestASlowMountGetsOneCopyOfTheMap(t *testing.T) {
 	})
 }
 
+func TestAClientForCallsIsSentNoMapAndSkipsTheQueue(t *testing.T) {
+	withLargeMap(t, func(t *testing.T, network msgr.Network, _ int64) {
+		stallAllPlaces(t, network)
+		counted := &narrow{Network: network, ctx: t.Context()}
+		c, err := monc.Dial(t.Context(), monc.Config{Net: counted, Addrs: []string{"mem:mon.a"}, Self: mountPeer, OnlyCalls: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		time.Sleep(5 * time.Second)
+		if read := counted.read.Load(); read > 4096 {
+			t.Errorf("the client read %d bytes", read)
+		}
+	})
+}
+
 func TestStalledReceiversDelayAMountAndThenLoseTheirConnections(t *testing.T) {
 	withLargeMap(t, func(t *testing.T, network msgr.Network, _ int64) {
 		stalled, began := stallAllPlaces(t, network), time.Now()

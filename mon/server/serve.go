@@ -3,6 +3,7 @@ package server
 import (
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -29,7 +30,7 @@ type held struct {
 	fs         wire.Epoch
 	mon        wire.Epoch
 	voters     *wire.MonVoters
-	keys       *wire.KeyMap
+	keys       *keyring.Roster
 	settings   *wire.Settings
 	rates      *wire.RateLimits
 }

@@ -84,7 +84,7 @@ type Authority struct {
 
 // keyMaps caches the views of a ring.
 type keyMaps struct {
-	all, daemons, withSecret *wire.KeyMap
+	all, daemons, withSecret *keyring.Roster
 }
 
 // NewAuthority also returns the network that the monitor must use in place of its own.
@@ -163,7 +163,7 @@ func foreign(own credentials, ring *keyring.Ring) bool {
 }
 
 // KeyMap is what a subscriber with this identity is told of ring.
-func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
+func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *keyring.Roster {
 	switch m := a.views(ring); {
 	case to == nil:
 		return m.all
@@ -176,13 +176,13 @@ func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
 
 func (a *Authority) views(ring *keyring.Ring) *keyMaps {
 	m := a.maps.Load()
-	if m == nil || m.all.Epoch != ring.Epoch {
-		m = &keyMaps{all: ring.Map(false), daemons: ring.Map(true)}
-		m.withSecret = new(*m.all)
-		m.withSecret.TicketSecret = ticketSecret(ring.CAKey)
+	if m == nil || m.all.Head().Epoch != ring.Epoch {
+		m = &keyMaps{all: ring.Roster(false), daemons: ring.Roster(true)}
+		var next [sha256.Size]byte
 		if ring.Next != nil {
-			m.withSecret.NextTicketSecret = ticketSecret(ring.Next.Key)
+			next = ticketSecret(ring.Next.Key)
 		}
+		m.withSecret = m.all.WithSecrets(ticketSecret(ring.CAKey), next)
 		a.maps.Store(m)
 	}
 	return m
@@ -190,11 +190,16 @@ func (a *Authority) views(ring *keyring.Ring) *keyMaps {
 
 // Outdates reports whether the holder of a map needs that of ring. Mounts and tools meet only daemons, so the
 // many changes of other keys do not concern them. A new leader has only new connections, which get any map.
-func (a *Authority) Outdates(ring *keyring.Ring, held *wire.KeyMap) bool {
-	if ring.Epoch <= held.Epoch {
+func (a *Authority) Outdates(ring *keyring.Ring, held *keyring.Roster) bool {
+	head := held.Head()
+	if ring.Epoch <= head.Epoch {
 		return false
 	}
-	return !held.DaemonsOnly || held.Epoch <= a.lastGeneral.Load() || !slices.Equal(held.Keys, a.views(ring).daemons.Keys)
+	if !head.DaemonsOnly || head.Epoch <= a.lastGeneral.Load() {
+		return true
+	}
+	added, removed := a.views(ring).daemons.Since(held)
+	return len(added)+len(removed) > 0
 }
 
 // concernsAll reports whether an edit may change what a map of only the daemons' keys says.
@@ -212,7 +217,7 @@ func concernsAll(ring *keyring.Ring, e *keyring.Edit) bool {
 func (a *Authority) commit(e keyring.Edit) error {
 	e.Now = a.cfg.Now().UnixMicro()
 	ring := a.mon.Ring()
-	e.Many = e.AddKey != nil && ring != nil && len(ring.Keys) >= keyring.FewKeys
+	e.Many = e.AddKey != nil && ring != nil && ring.Len() >= keyring.FewKeys
 	if _, err := ring.Apply(&e); err != nil { // keeps refused edits out of the log
 		return err
 	}

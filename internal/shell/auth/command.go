@@ -58,7 +58,7 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 	case a.mon.Ring() == nil:
 		err = keyring.ErrOpen
 	case is("ls", 0):
-		reply.Entries = entries(a.mon.Ring(), a.cfg.Now())
+		reply.Entries = entries(slices.Collect(a.mon.Ring().Keys()), a.mon.Ring().Tokens, a.cfg.Now())
 	case is("search", 3):
 		reply.Entries, reply.More = a.search(KeyFilter{words[1], words[2]}, words[3])
 	case is("ca", 0):
@@ -94,16 +94,16 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 	return json.Marshal(reply)
 }
 
-func entries(ring *keyring.Ring, now time.Time) []Entry {
+func entries(keys []keyring.Key, tokens []keyring.Token, now time.Time) []Entry {
 	at := func(micros int64) time.Time { return time.UnixMicro(micros).UTC().Truncate(time.Second) }
 	var list []Entry
-	for _, k := range ring.Keys {
+	for _, k := range keys {
 		id := k.Identity
 		list = append(list, Entry{Name: id.Name, Role: id.Role.String(), Path: cmp.Or(id.Path, "/"),
 			ReadOnly: id.ReadOnly, RootSquash: id.RootSquash, Snapshots: id.Snapshots, Created: at(k.Created)})
 	}
 	slices.SortFunc(list, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
-	for _, t := range ring.Tokens {
+	for _, t := range tokens {
 		e := Entry{Name: t.Name(), Role: "join", Path: "/", Created: at(t.Created), Expires: at(t.Expires)}
 		if t.ClientOnly {
 			e.Role = "join-client"
@@ -123,7 +123,7 @@ func (a *Authority) enable() error {
 	if err != nil {
 		return err
 	}
-	return a.commit(keyring.Edit{Init: ring})
+	return a.commit(keyring.Edit{Init: ring.Record()})
 }
 
 func (a *Authority) create(name, attributes, publicHex string, forHost bool) (Issued, error) {

@@ -25,21 +25,24 @@ func (f KeyFilter) matches(name, path string) bool {
 // search returns the first page of the keys whose names follow after. The last page of all keys ends with the tokens.
 func (a *Authority) search(filter KeyFilter, after string) (list []Entry, more bool) {
 	ring := a.mon.Ring()
-	var found []*keyring.Key
-	for i := range ring.Keys {
-		if id := &ring.Keys[i].Identity; id.Name > after && filter.matches(id.Name, id.Path) {
-			found = append(found, &ring.Keys[i])
+	var found []keyring.Key
+	if filter.Below != "" {
+		found = slices.DeleteFunc(ring.Below(filter.Below), func(k keyring.Key) bool {
+			return k.Identity.Name <= after || !filter.matches(k.Identity.Name, k.Identity.Path)
+		})
+		slices.SortFunc(found, func(a, b keyring.Key) int { return strings.Compare(a.Identity.Name, b.Identity.Name) })
+	} else {
+		for k := range ring.Named(filter.NamePrefix, after) {
+			if found = append(found, k); len(found) > searchPage {
+				break
+			}
 		}
 	}
-	slices.SortFunc(found, func(a, b *keyring.Key) int { return strings.Compare(a.Identity.Name, b.Identity.Name) })
-	var page keyring.Ring
-	for _, k := range found[:min(len(found), searchPage)] {
-		page.Keys = append(page.Keys, *k)
-	}
+	var tokens []keyring.Token
 	if more = len(found) > searchPage; !more && filter == (KeyFilter{}) {
-		page.Tokens = ring.Tokens
+		tokens = ring.Tokens
 	}
-	return entries(&page, a.cfg.Now()), more
+	return entries(found[:min(len(found), searchPage)], tokens, a.cfg.Now()), more
 }
 
 // List returns the keys by name, then the join tokens.

@@ -61,7 +61,7 @@ func TestDiallerNamesClockSkew(t *testing.T) {
 		inner := msgr.NewMemory()
 		server := daemonOf(seed, inner, "server")
 		server.own.creds = future
-		server.ObserveMaps(seed.ring.Map(false), nil)
+		server.ObserveMaps(seed.ring.Roster(false), nil)
 		defer closeNow(t, must(server.Listen("mem:a")))
 		_, err := daemonOf(seed, inner, "behind").Dial(t.Context(), "mem:a")
 		if !msgr.AuthFailed(err) || !strings.Contains(err.Error(), "this host's clock says 2000-01-01") {
@@ -84,7 +84,7 @@ func TestListenerWaitsForKeysAndShedsIdleConnections(t *testing.T) {
 		if _, err := n.Dial(t.Context(), "mem:a"); err == nil {
 			t.Error("admitted a peer before knowing which keys are revoked")
 		}
-		n.ObserveMaps(seed.ring.Map(false), nil)
+		n.ObserveMaps(seed.ring.Roster(false), nil)
 		var idle []net.Conn
 		for range maxHandshakes {
 			synctest.Wait()

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -118,7 +119,11 @@ func DaemonsOnly(network msgr.Network) msgr.Network {
 }
 
 // ObserveMaps takes revocations, changes of the CA and the monitors' addresses from the maps. monc calls it.
-func (n *Network) ObserveMaps(keys *wire.KeyMap, mons *clustermap.MonMap) {
+func (n *Network) ObserveMaps(keys *keyring.Roster, mons *clustermap.MonMap) {
+	var head *wire.KeyMap
+	if keys != nil {
+		head = keys.Head()
+	}
 	for _, r := range []*renewer{n.own, n.other} { // first: listeners admit peers once trust has a map
 		if r == nil {
 			continue
@@ -126,7 +131,7 @@ func (n *Network) ObserveMaps(keys *wire.KeyMap, mons *clustermap.MonMap) {
 		if mons != nil {
 			r.setMons(mons.Mons)
 		}
-		r.observe(keys)
+		r.observe(head)
 	}
 	if keys != nil {
 		n.trust.update(keys)

@@ -109,7 +109,12 @@ func departureOf(ring *keyring.Ring, caller *wire.Identity, s Server) (keyring.D
 // foundersAdminKey returns the key "admin" if `capstan init` made it together with a daemon key.
 // They are then the two oldest keys.
 func foundersAdminKey(ring *keyring.Ring, daemon keyring.Key) (keyring.Key, bool) {
-	first := ring.Keys[0]
-	return first, first.Identity.Name == "admin" && first.Identity.Role == wire.RoleAdmin &&
-		ring.Keys[1].Identity.Key == daemon.Identity.Key
+	var oldest []keyring.Key
+	for k := range ring.Keys() {
+		if oldest = append(oldest, k); len(oldest) == 2 {
+			first := oldest[0]
+			return first, first.Identity.Name == "admin" && first.Identity.Role == wire.RoleAdmin && k.Identity.Key == daemon.Identity.Key
+		}
+	}
+	return keyring.Key{}, false
 }

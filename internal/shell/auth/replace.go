@@ -83,7 +83,7 @@ func (a *Authority) dependents(ring *keyring.Ring) (monitors, others []string) {
 			others = append(others, fmt.Sprintf("%s (key %s) still uses the old CA", p.Name, p.Identity.Name))
 		}
 	}
-	for _, id := range ring.Next.Pending {
+	for id := range ring.PendingKeys() {
 		switch k, inForce := ring.ByID(id); {
 		case !inForce:
 		case k.Identity.Role == wire.RoleDaemon:
@@ -116,7 +116,7 @@ func (a *Authority) finishReplacement(generationText string, force bool) (p Prog
 		return p, nil
 	}
 	f := &keyring.Finish{Generation: generation}
-	for _, k := range ring.Keys {
+	for k := range ring.Keys() {
 		if k.Private != nil {
 			f.Shared = append(f.Shared, nextPair(ring.Next, k.Identity.Key))
 		}

@@ -60,19 +60,19 @@ func (s *Seed) AddToken(monAddrs []string, ttl time.Duration) (string, error) {
 
 // Save writes SeedFile in dir, the parent of the monitor's data directory.
 func (s *Seed) Save(dir string) error {
-	b, err := wire.Append(nil, s.ring)
+	b, err := wire.Append(nil, s.ring.Record())
 	if err != nil {
 		return err
 	}
 	return atomicfile.Write(filepath.Join(dir, SeedFile), b, 0o600)
 }
 
-func readSeed(path string) (*keyring.Ring, error) {
+func readSeed(path string) (*keyring.Record, error) {
 	b, err := smallfile.Read(path, maxKeysMiB)
 	if err != nil {
 		return nil, err
 	}
-	ring := &keyring.Ring{}
+	ring := &keyring.Record{}
 	if err := wire.Unmarshal(b, ring); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -2,9 +2,12 @@ package auth
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,8 +21,11 @@ type trust struct {
 	tickets atomic.Pointer[ticketCiphers]
 
 	mu     sync.Mutex
-	keys   *wire.KeyMap
-	grants map[wire.Identity]grant // at most one for each key in force
+	keys   *keyring.Roster
+	grants map[wire.KeyID]map[wire.Identity]grant // of keys in force
+	// unlisted has the keys with grants that the roster does not name, such as those that are newer. Any
+	// next roster may revoke them. Other keys are revoked only by leaving the list.
+	unlisted map[wire.KeyID]struct{}
 }
 
 // grant is shared by all connections of one key. They end with its context.
@@ -34,7 +40,8 @@ func newGrant() grant {
 }
 
 func newTrust(allowPlain bool) *trust {
-	t := &trust{plain: newGrant(), known: make(chan struct{}), keys: &wire.KeyMap{}, grants: map[wire.Identity]grant{}}
+	t := &trust{plain: newGrant(), known: make(chan struct{}), keys: &keyring.Roster{},
+		grants: map[wire.KeyID]map[wire.Identity]grant{}, unlisted: map[wire.KeyID]struct{}{}}
 	if !allowPlain {
 		t.endPlain()
 	}
@@ -48,29 +55,44 @@ func (t *trust) endPlain() { t.plain.cancel(refuse(denied, needKey).err()) }
 func (t *trust) required() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.keys.Required
+	return t.keys.Head().Required
 }
 
 // update applies a key map if it is newer.
-func (t *trust) update(keys *wire.KeyMap) {
+func (t *trust) update(keys *keyring.Roster) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.learnTicketSecrets(keys)
-	if keys.Epoch <= t.keys.Epoch {
+	head, old := keys.Head(), t.keys
+	t.learnTicketSecrets(head)
+	if head.Epoch <= old.Head().Epoch {
 		return
 	}
-	if t.keys.Epoch == 0 {
+	if old.Head().Epoch == 0 {
 		defer close(t.known)
 	}
 	t.keys = keys
-	for id, g := range t.grants {
-		if keys.Revoked(&id) {
+	_, removed := keys.Since(old)
+	for _, key := range slices.AppendSeq(removed, maps.Keys(t.unlisted)) {
+		t.review(key)
+	}
+	if head.Required {
+		t.endPlain()
+	}
+}
+
+// review ends the grants of a key if the roster revokes it. The caller holds mu.
+func (t *trust) review(key wire.KeyID) {
+	for id, g := range t.grants[key] {
+		if t.keys.Revoked(&id) {
 			g.cancel(revokedVerdict(&id).err())
-			delete(t.grants, id)
+			delete(t.grants[key], id)
 		}
 	}
-	if keys.Required {
-		t.endPlain()
+	delete(t.unlisted, key)
+	if len(t.grants[key]) == 0 {
+		delete(t.grants, key)
+	} else if !t.keys.Lists(key) {
+		t.unlisted[key] = struct{}{}
 	}
 }
 
@@ -83,15 +105,15 @@ func (t *trust) withdraw(id *wire.Identity, cause error) { t.grant(id).cancel(ca
 func (t *trust) grant(id *wire.Identity) grant {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	g, ok := t.grants[*id]
+	g, ok := t.grants[id.Key][*id]
 	if ok {
 		return g
 	}
 	g = newGrant()
-	if t.keys.Revoked(id) {
-		g.cancel(revokedVerdict(id).err())
-	} else {
-		t.grants[*id] = g
+	if t.grants[id.Key] == nil {
+		t.grants[id.Key] = map[wire.Identity]grant{}
 	}
+	t.grants[id.Key][*id] = g
+	t.review(id.Key)
 	return g
 }

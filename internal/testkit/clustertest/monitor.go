@@ -57,13 +57,13 @@ func PrivateMonitorWith(t testing.TB, keys []keyring.Key) *Monitor {
 	return &Monitor{Daemon: monitor, Env: env, AdminKey: adminKey}
 }
 
-// appendKeys skips the checks of an edit, which look at all keys.
+// appendKeys writes the keys into the seed, without an edit for each.
 func appendKeys(seedFile string, keys []keyring.Key) error {
 	data, err := os.ReadFile(seedFile)
 	if err != nil {
 		return err
 	}
-	var ring keyring.Ring
+	var ring keyring.Record
 	if err := wire.Unmarshal(data, &ring); err != nil {
 		return err
 	}

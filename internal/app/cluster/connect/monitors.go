@@ -21,7 +21,7 @@ import (
 
 // MonCommand sends a command such as "osd", "tree" to the leading monitor.
 func (e *Env) MonCommand(ctx context.Context, words ...string) (json.RawMessage, error) {
-	m, err := e.DialMonitorsAs(ctx, NewInstance(wire.KindTool, 0))
+	m, err := e.DialForCalls(ctx, NewInstance(wire.KindTool, 0))
 	if err != nil {
 		return nil, err
 	}
@@ -115,17 +115,27 @@ func (e *Env) FreeOSD(ctx context.Context) (int, error) {
 
 // DialMonitorsAs is DialMonitors for a caller that has its own instance.
 func (e *Env) DialMonitorsAs(ctx context.Context, self wire.Instance) (*monc.Client, error) {
-	return e.dialMonitors(ctx, self, e.Monitors().Addrs())
+	return e.dialMonitors(ctx, self, monc.Config{Addrs: e.Monitors().Addrs()})
+}
+
+// DialForCalls is DialMonitorsAs for a caller that needs neither the OSDMap nor the FSMap.
+func (e *Env) DialForCalls(ctx context.Context, self wire.Instance) (*monc.Client, error) {
+	return e.dialMonitors(ctx, self, monc.Config{Addrs: e.Monitors().Addrs(), OnlyCalls: true})
 }
 
 // DialMonitorsVia is DialMonitors for a caller that knows of a further monitor, which is tried first.
 func (e *Env) DialMonitorsVia(ctx context.Context, addr string) (*monc.Client, error) {
-	return e.dialMonitors(ctx, NewInstance(wire.KindTool, 0), append([]string{addr}, e.Monitors().Addrs()...))
+	return e.dialMonitors(ctx, NewInstance(wire.KindTool, 0), monc.Config{Addrs: append([]string{addr}, e.Monitors().Addrs()...)})
 }
 
-func (e *Env) dialMonitors(ctx context.Context, self wire.Instance, addrs []string) (*monc.Client, error) {
-	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: addrs, OnMonMap: e.Monitors().Remember, Growth: e.Monitors(),
-		Self: msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}, Log: e.Log, Patience: 10 * time.Second})
+func (e *Env) dialMonitors(ctx context.Context, self wire.Instance, cfg monc.Config) (*monc.Client, error) {
+	cfg.Net = e.Net
+	cfg.Log = e.Log
+	cfg.Self = msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}
+	cfg.OnMonMap = e.Monitors().Remember
+	cfg.Growth = e.Monitors()
+	cfg.Patience = 10 * time.Second
+	m, err := monc.Dial(ctx, cfg)
 	if errors.Is(err, msgr.ErrFeatures) || errors.Is(err, msgr.ErrRefused) || msgr.AuthFailed(err) {
 		return nil, err
 	}

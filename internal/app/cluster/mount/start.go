@@ -79,7 +79,7 @@ func awaitMonitors(ctx context.Context, e *connect.Env) error {
 	var reported time.Time
 	var last error
 	for ctx.Err() == nil {
-		mons, err := e.DialMonitorsAs(ctx, connect.NewInstance(wire.KindClient, 0))
+		mons, err := e.DialForCalls(ctx, connect.NewInstance(wire.KindClient, 0))
 		switch {
 		case err == nil:
 			mons.Close()

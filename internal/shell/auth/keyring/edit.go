@@ -15,7 +15,7 @@ var ErrOpen = errors.New("this cluster is open and has no keys: `capstan auth en
 type Edit struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Now      int64    // the proposer's clock, in Unix microseconds
-	Init     *Ring
+	Init     *Record
 	AddKey   *Key // without its id and time
 	AddToken *Token
 	Revoke   string // name of a key or token
@@ -62,7 +62,7 @@ func (r *Ring) Apply(e *Edit) (*Ring, error) {
 	case e.Init != nil && r != nil:
 		return r, errors.New("the cluster already has a CA")
 	case e.Init != nil:
-		return e.Init, nil
+		return e.Init.Ring(), nil
 	case r == nil:
 		return nil, ErrOpen
 	case e.Renewed != 0:
@@ -110,11 +110,11 @@ func (r *Ring) addKey(k Key, now int64, many bool) error {
 	if _, ok := r.ByName(k.Identity.Name); ok {
 		return fmt.Errorf("key %q exists: choose another name, or revoke it first", k.Identity.Name)
 	}
-	if len(r.Keys) >= MaxKeys || len(r.Keys) >= FewKeys && !many {
-		return fmt.Errorf("the cluster has %d keys, which is the limit: revoke some", len(r.Keys))
+	if r.Len() >= MaxKeys || r.Len() >= FewKeys && !many {
+		return fmt.Errorf("the cluster has %d keys, which is the limit: revoke some", r.Len())
 	}
 	k.Identity.Key, k.Created = wire.KeyID(r.Epoch), now
-	r.Keys = append(slices.Clip(r.Keys), k)
+	r.keys.put(k)
 	return nil
 }
 
@@ -130,10 +130,12 @@ func (r *Ring) addToken(t Token) error {
 }
 
 func (r *Ring) revoke(name string) error {
-	before := len(r.Keys) + len(r.Tokens)
-	r.Keys = slices.DeleteFunc(slices.Clone(r.Keys), func(k Key) bool { return k.Identity.Name == name })
+	before := r.Len() + len(r.Tokens)
+	if k, found := r.ByName(name); found {
+		r.keys.remove(k.Identity.Key)
+	}
 	r.Tokens = slices.DeleteFunc(r.Tokens, func(t Token) bool { return t.Name() == name })
-	if len(r.Keys)+len(r.Tokens) == before {
+	if r.Len()+len(r.Tokens) == before {
 		return fmt.Errorf("there is no key or token %.150q: `capstan auth ls` lists them", name)
 	}
 	return nil

@@ -4,7 +4,6 @@
 package keyring
 
 import (
-	"bytes"
 	"fmt"
 	"path"
 	"regexp"
@@ -24,19 +23,20 @@ const (
 
 // Ring holds secrets: it must never be sent to a client or logged.
 type Ring struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	// Epoch rises with every edit but Renewed, at least to the time in Unix microseconds. Key ids are epochs, so
 	// they stay unique after the monitors are restored from a backup.
 	Epoch    uint64
 	CACert   []byte // DER
 	CAKey    []byte // Ed25519 seed
 	Required bool   // false while an open cluster is being secured
-	Keys     []Key  // by ascending id
 	Tokens   []Token
 
-	Departures []Departure `wire:"optional,3"` // oldest first
-	Generation uint64      `wire:"optional,3"` // of the CA; 0 for the first
-	Next       *NextCA     `wire:"optional,3"` // nil unless the CA is being replaced
+	Departures []Departure // oldest first
+	Generation uint64      // of the CA; 0 for the first
+	Next       *NextCA     // nil unless the CA is being replaced
+
+	keys    table
+	pending idSet // in place of Next.Pending
 }
 
 // Key is a key in force.
@@ -62,52 +62,6 @@ type Token struct {
 
 // Name identifies the token in listings. The colon sets it apart from the names of keys.
 func (t Token) Name() string { return fmt.Sprintf("token:%x", t.Hash[:6]) }
-
-// ByName finds a key.
-func (r *Ring) ByName(name string) (Key, bool) {
-	return r.find(func(k *Key) bool { return k.Identity.Name == name })
-}
-
-// ByPublic finds a key.
-func (r *Ring) ByPublic(public []byte) (Key, bool) {
-	return r.find(func(k *Key) bool { return bytes.Equal(k.Public, public) })
-}
-
-func (r *Ring) find(match func(*Key) bool) (Key, bool) {
-	for i := range r.Keys {
-		if match(&r.Keys[i]) {
-			return r.Keys[i], true
-		}
-	}
-	return Key{}, false
-}
-
-// FreeName returns name, with a number appended if a key has that name.
-func (r *Ring) FreeName(name string) string {
-	taken := make(map[string]bool, len(r.Keys))
-	for _, k := range r.Keys {
-		taken[k.Identity.Name] = true
-	}
-	free := name
-	for n := 2; taken[free]; n++ {
-		free = fmt.Sprintf("%s-%d", name, n)
-	}
-	return free
-}
-
-// Map is the public part of the ring.
-func (r *Ring) Map(daemonsOnly bool) *wire.KeyMap {
-	m := &wire.KeyMap{Epoch: r.Epoch, Required: r.Required, DaemonsOnly: daemonsOnly, CA: r.Generation}
-	if r.Next != nil {
-		m.NextCA = r.Next.Generation
-	}
-	for i := range r.Keys {
-		if id := &r.Keys[i].Identity; !daemonsOnly || id.Role == wire.RoleDaemon {
-			m.Keys = append(m.Keys, id.Key)
-		}
-	}
-	return m
-}
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]*$`)
 

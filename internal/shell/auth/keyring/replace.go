@@ -1,8 +1,8 @@
 package keyring
 
 import (
-	"cmp"
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -16,7 +16,7 @@ type NextCA struct {
 	Generation uint64
 	Cert       []byte       // DER
 	Key        []byte       // Ed25519 seed
-	Pending    []wire.KeyID // ascending: the keys whose files do not have this CA yet
+	Pending    []wire.KeyID // ascending: the keys whose files do not have this CA yet; only in a Record
 }
 
 // Finish ends the trust in the old CA.
@@ -50,26 +50,14 @@ func (r *Ring) NewestCert() []byte {
 	return r.CACert
 }
 
-// ByID finds a key.
-func (r *Ring) ByID(id wire.KeyID) (Key, bool) {
-	if i, found := r.index(id); found {
-		return r.Keys[i], true
-	}
-	return Key{}, false
-}
-
-func (r *Ring) index(id wire.KeyID) (int, bool) {
-	return slices.BinarySearchFunc(r.Keys, id, func(k Key, id wire.KeyID) int { return cmp.Compare(k.Identity.Key, id) })
-}
-
 // Pending reports whether a replacement of the CA waits for the file of a key.
 func (r *Ring) Pending(id wire.KeyID) bool {
-	if r.Next == nil {
-		return false
-	}
-	_, found := slices.BinarySearch(r.Next.Pending, id)
+	_, found := r.pending.Find(id)
 	return found
 }
+
+// PendingKeys yields the keys for whose files a replacement of the CA waits.
+func (r *Ring) PendingKeys() iter.Seq[wire.KeyID] { return r.pending.All() }
 
 // begin keeps a replacement that is under way. The new epoch then makes all processes try again.
 func (r *Ring) begin(next NextCA) {
@@ -77,11 +65,13 @@ func (r *Ring) begin(next NextCA) {
 		return
 	}
 	next.Pending = nil
-	for i := range r.Keys {
-		if k := &r.Keys[i]; !k.Unused {
-			next.Pending = append(next.Pending, k.Identity.Key)
+	var pending []wire.KeyID
+	for k := range r.Keys() {
+		if !k.Unused {
+			pending = append(pending, k.Identity.Key)
 		}
 	}
+	r.pending = sortedSet[wire.KeyID, ascending](pending)
 	r.Next, r.Epoch = &next, max(r.Epoch, next.Generation)
 }
 
@@ -90,16 +80,15 @@ func (r *Ring) renewed(id wire.KeyID) *Ring {
 	if !r.Pending(id) {
 		return r
 	}
-	ring, next := *r, *r.Next
-	next.Pending = slices.DeleteFunc(slices.Clone(next.Pending), func(k wire.KeyID) bool { return k == id })
-	ring.Next = &next
+	ring := *r
+	ring.pending = r.pending.Without(id)
 	return &ring
 }
 
 func (r *Ring) fetched(id wire.KeyID) {
-	if i, found := r.index(id); found {
-		r.Keys = slices.Clone(r.Keys)
-		r.Keys[i].Unused = false
+	if k, found := r.ByID(id); found {
+		k.Unused = false
+		r.keys.put(k)
 	}
 }
 
@@ -107,13 +96,13 @@ func (r *Ring) finish(f Finish) error {
 	if r.Next == nil || r.Next.Generation != f.Generation {
 		return errors.New("that replacement of the CA is not under way")
 	}
-	r.Keys = slices.Clone(r.Keys)
 	for _, p := range f.Shared {
-		if i, found := r.index(p.Key); found {
-			k := &r.Keys[i]
+		if k, found := r.ByID(p.Key); found {
 			k.Public, k.Private, k.Unused = p.Public, p.Private, k.Unused || r.Pending(p.Key)
+			r.keys.put(k)
 		}
 	}
+	r.pending = idSet{}
 	r.CACert, r.CAKey, r.Generation, r.Next = r.Next.Cert, r.Next.Key, r.Next.Generation, nil
 	r.Tokens = slices.DeleteFunc(r.Tokens, func(t Token) bool { return t.CA != r.Generation })
 	return nil

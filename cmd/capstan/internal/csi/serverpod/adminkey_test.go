@@ -47,7 +47,7 @@ func TestSecretKeepsAValidAdminKey(t *testing.T) {
 		return saved == ca.Next
 	})
 	maintain(1, "admin.kubernetes")
-	if ring := monitor.State().Keys; ring.Pending(ring.Keys[1].Identity.Key) {
+	if ring := monitor.State().Keys; ring.Pending(ring.Record().Keys[1].Identity.Key) {
 		t.Error("the replacement still waits for the Secret's key")
 	}
 	maintain(0, "admin.kubernetes")
