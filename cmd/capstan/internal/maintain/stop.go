@@ -69,7 +69,7 @@ func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) 
 	if err != nil {
 		return Verdict{}, err
 	}
-	return c.JudgeOn(ctx, s, servers...)
+	return c.JudgeOn(s, servers...)
 }
 
 func (v view) quorumReasons(q quorum) []Reason {
@@ -97,7 +97,10 @@ func (v view) quorumReasons(q quorum) []Reason {
 
 // pgReasons looks only at the PGs that the stop would change. Trouble elsewhere must not keep a
 // server from being stopped for its repair.
-func (v view) pgReasons() (reasons []Reason) {
+func (v view) pgReasons() []Reason { return v.reasonsAmong(v.osd.PGIDs()) }
+
+// reasonsAmong is pgReasons, given a sorted list that has at least the PGs of the stopping OSDs.
+func (v view) reasonsAmong(pgs []wire.PGID) (reasons []Reason) {
 	m, stopping := v.osd, map[wire.OSDID]bool{}
 	for _, id := range v.osds() {
 		if m.OSDs[id].Up {
@@ -108,7 +111,7 @@ func (v view) pgReasons() (reasons []Reason) {
 	blocked, example, touched := map[uint32]int{}, map[uint32]wire.PGID{}, false
 	lasting := map[uint32]bool{}
 	after := tolerance.After(m, nil, tolerance.Loss{OSDs: v.osds()})
-	for _, pg := range m.PGIDs() {
+	for _, pg := range pgs {
 		cfg := m.PGs[pg]
 		if !slices.ContainsFunc(cfg.InSync, stops) && !slices.ContainsFunc(cfg.Learners, stops) {
 			continue

@@ -22,6 +22,7 @@ type Survey struct {
 	voters   []string
 	noLeader *mon.Refused
 	sick     []triage.Finding
+	coded    []codedPG
 }
 
 // Survey asks the monitors.
@@ -32,31 +33,30 @@ func (c *Cluster) Survey(ctx context.Context) (s Survey, err error) {
 	if s.Servers, err = c.Servers(ctx); err != nil {
 		return s, err
 	}
-	s.sick, err = connect.ParseSuspects(connect.MonCommand(ctx, c.mons, "suspects"))
+	if s.sick, err = connect.ParseSuspects(connect.MonCommand(ctx, c.mons, "suspects")); err != nil {
+		return s, err
+	}
 	s.OSD = c.mons.OSDMap()
 	s.FS = c.mons.FSMap()
 	s.mon = c.mons.MonMap()
+	s.coded, err = c.codedPGs(ctx, view{osd: s.OSD})
 	return s, err
 }
 
 // JudgeOn says whether the servers could have stopped at that moment.
-func (c *Cluster) JudgeOn(ctx context.Context, s Survey, servers ...string) (Verdict, error) {
+func (c *Cluster) JudgeOn(s Survey, servers ...string) (Verdict, error) {
 	stopping, err := selectServers(slices.Clone(s.Servers), servers)
 	if err != nil {
 		return Verdict{}, err
 	}
 	v := view{servers: stopping, osd: s.OSD, fs: s.FS, mon: s.mon}
 	v.others = slices.DeleteFunc(slices.Clone(s.Servers), func(row mon.ServerRow) bool { return v.has(row.Name) })
-	coded, err := c.codedPGs(ctx, v)
-	if err != nil {
-		return Verdict{}, err
-	}
 	reasons := []Reason{}
 	if s.noLeader != nil {
 		reasons = append(reasons, Reason{Check: "quorum", Text: s.noLeader.Text})
 	} else {
 		reasons = append(reasons, v.quorumReasons(quorum{s.voters, s.Present})...)
 	}
-	reasons = append(reasons, slices.Concat(v.pgReasons(), v.rankReasons(s.sick), v.shardReasons(coded))...)
+	reasons = append(reasons, slices.Concat(c.pgs.pgReasons(v), v.rankReasons(s.sick), v.shardReasons(s.coded))...)
 	return Verdict{Servers: servers, Safe: len(reasons) == 0, Reasons: reasons}, nil
 }

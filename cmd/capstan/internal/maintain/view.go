@@ -25,6 +25,7 @@ const pollEvery = 500 * time.Millisecond
 type Cluster struct {
 	env  *connect.Env
 	mons *monc.Client
+	pgs  pgFacts
 
 	// Progress, if set, is told what a command waits for, whenever that changes.
 	Progress func(text string)

@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/node"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -33,29 +34,80 @@ func Ready(ctx context.Context, env *connect.Env, statePath string) error {
 	if state.Waits != "" {
 		return errors.New(state.Waits)
 	}
-	name, err := node.NameIn(filepath.Dir(env.Conf.Path))
+	if statePath != "" {
+		if asked, verdict := askPod(ctx, probeSocket(statePath)); asked {
+			return verdict
+		}
+	}
+	r := readiness{settings: func() (*conf.Config, error) { return env.Conf, nil }}
+	defer r.disconnect()
+	return r.check(ctx, state)
+}
+
+// readiness judges a server again and again. It keeps its connection to the monitors, and what it knows of
+// the PGs of the newest map.
+type readiness struct {
+	settings func() (*conf.Config, error) // read for each new connection
+
+	name    string
+	cluster *maintain.Cluster // nil: not connected
+
+	counted *clustermap.OSDMap
+	waiting map[string]int // waitingPGs of that map
+}
+
+func (r *readiness) connect(ctx context.Context) error {
+	local, err := r.settings()
 	if err != nil {
 		return err
 	}
-	if env, err = daemonKeyEnv(env.Conf); err != nil {
+	if r.name, err = node.NameIn(filepath.Dir(local.Path)); err != nil {
 		return err
 	}
-	cluster, err := maintain.Dial(ctx, env, time.Now())
+	env, err := daemonKeyEnv(local)
 	if err != nil {
 		return err
 	}
-	defer cluster.Close()
-	survey, err := cluster.Survey(ctx)
+	r.cluster, err = maintain.Dial(ctx, env, time.Now())
+	return err
+}
+
+func (r *readiness) disconnect() {
+	if r.cluster != nil {
+		r.cluster.Close()
+		r.cluster = nil
+	}
+}
+
+// look asks the monitors. After a failure, the next look reads the key and the addresses anew.
+func (r *readiness) look(ctx context.Context, state podState) (view, error) {
+	if r.cluster == nil {
+		if err := r.connect(ctx); err != nil {
+			return view{}, err
+		}
+	}
+	survey, err := r.cluster.Survey(ctx)
+	if err != nil {
+		r.disconnect()
+		return view{}, err
+	}
+	if r.counted != survey.OSD {
+		r.counted, r.waiting = survey.OSD, waitingPGs(survey.OSD)
+	}
+	return view{Survey: survey, withPod: state.Servers, waiting: r.waiting}, nil
+}
+
+func (r *readiness) check(ctx context.Context, state podState) error {
+	v, err := r.look(ctx, state)
 	if err != nil {
 		return err
 	}
-	v := view{Survey: survey, withPod: state.Servers}
-	evictable, err := v.evictable(name)
+	evictable, err := v.evictable(r.name)
 	if err != nil {
 		return err
 	}
 	for _, server := range evictable {
-		verdict, err := cluster.JudgeOn(ctx, survey, server)
+		verdict, err := r.cluster.JudgeOn(v.Survey, server)
 		if err != nil {
 			return err
 		}
@@ -63,7 +115,7 @@ func Ready(ctx context.Context, env *connect.Env, statePath string) error {
 			return err
 		}
 	}
-	if len(evictable) == 1 && evictable[0] != name && state.Pods != "" {
+	if len(evictable) == 1 && evictable[0] != r.name && state.Pods != "" {
 		return checkUncounted(ctx, state.Pods, evictable[0])
 	}
 	return nil
@@ -86,7 +138,8 @@ func checkUncounted(ctx context.Context, selector, server string) error {
 // view is the cluster as a probe sees it.
 type view struct {
 	maintain.Survey
-	withPod []string // empty: all servers
+	withPod []string       // empty: all servers
+	waiting map[string]int // see waitingPGs
 }
 
 func (v view) hasPod(server string) bool {
@@ -98,16 +151,15 @@ func (v view) hasPod(server string) bool {
 func (v view) evictable(self string) ([]string, error) {
 	var all []string
 	down, behind := map[string]error{}, map[string]error{}
-	waiting := v.waitingPGs()
 	for _, s := range v.Servers {
 		if !v.hasPod(s.Name) && s.Name != self {
 			continue
 		}
 		all = append(all, s.Name)
-		if err := v.checkDaemons(s, waiting != nil); err != nil {
+		if err := v.checkDaemons(s, v.waiting != nil); err != nil {
 			down[s.Name] = err
-		} else if waiting[s.Name] > 0 {
-			behind[s.Name] = fmt.Errorf("%d PGs wait for a replica on this server", waiting[s.Name])
+		} else if v.waiting[s.Name] > 0 {
+			behind[s.Name] = fmt.Errorf("%d PGs wait for a replica on this server", v.waiting[s.Name])
 		}
 	}
 	atFault := down
@@ -144,31 +196,39 @@ func (v view) checkStop(verdict maintain.Verdict) error {
 	return errors.New(text)
 }
 
-func osdsOf(m *clustermap.OSDMap, server string) []wire.OSDID {
-	return slices.DeleteFunc(m.OSDIDs(), func(id wire.OSDID) bool {
-		host, _ := m.Crush.Parent(int32(id))
-		return host.Name != server
-	})
+func osdsOf(m *clustermap.OSDMap, server string) (ids []wire.OSDID) {
+	for _, bucket := range m.Crush.Buckets {
+		if bucket.Name != server {
+			continue
+		}
+		for _, item := range bucket.Items {
+			if _, isOSD := m.OSDs[wire.OSDID(item)]; isOSD {
+				ids = append(ids, wire.OSDID(item))
+			}
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // waitingPGs counts for each server the PGs that lack replicas and are to get one there. It returns nil if no
 // PG lacks any.
-func (v view) waitingPGs() (waiting map[string]int) {
-	for pg, config := range v.OSD.PGs {
+func waitingPGs(osds *clustermap.OSDMap) (waiting map[string]int) {
+	for pg, config := range osds.PGs {
 		var have []wire.OSDID
 		for _, m := range config.InSync {
-			if v.OSD.IsUp(m) {
+			if osds.IsUp(m) {
 				have = append(have, m.ID)
 			}
 		}
-		if len(have) >= v.OSD.Pools[pg.Pool].Size {
+		if len(have) >= osds.Pools[pg.Pool].Size {
 			continue
 		}
 		if waiting == nil {
 			waiting = map[string]int{}
 		}
-		for _, id := range v.OSD.Wanted(pg) {
-			if host, _ := v.OSD.Crush.Parent(int32(id)); !slices.Contains(have, id) {
+		for _, id := range osds.Wanted(pg) {
+			if host, _ := osds.Crush.Parent(int32(id)); !slices.Contains(have, id) {
 				waiting[host.Name]++
 			}
 		}

@@ -68,7 +68,7 @@ func (c cluster) fail(id wire.OSDID, up, in bool) {
 }
 
 func (c cluster) view(withPod ...string) view {
-	v := view{Survey: maintain.Survey{OSD: c.osds, FS: c.fs, Present: []string{"h0", "h1", "h2"}}, withPod: withPod}
+	v := view{Survey: maintain.Survey{OSD: c.osds, FS: c.fs, Present: []string{"h0", "h1", "h2"}}, withPod: withPod, waiting: waitingPGs(c.osds)}
 	for i := range servers {
 		v.Servers = append(v.Servers, mon.ServerRow{Server: mon.Server{Name: fmt.Sprint("h", i)}, Monitor: i < 3})
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -102,20 +103,36 @@ func (s *server) run(ctx context.Context) error {
 		return err
 	}
 	running, stop := context.WithCancelCause(ctx)
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
-		stop(s.watch(running))
-	}()
+	var helpers sync.WaitGroup
+	helpers.Go(func() { stop(s.watch(running)) })
+	if s.StateFile != "" {
+		helpers.Go(func() { s.serveProbes(running) })
+	}
 	err = node.Serve(running, node.Options{Dir: s.Dir, OSDs: disks, OSDDBs: s.OSDDBs, Settings: s.Settings,
 		SecretFrom: s.SecretFrom, KubeletFile: kubeletFile})
 	cause := context.Cause(running)
 	stop(nil)
-	<-watched
+	helpers.Wait()
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
 	return cause
+}
+
+// serveProbes judges the server for its readiness probes until ctx ends.
+func (s *server) serveProbes(ctx context.Context) {
+	r := readiness{settings: func() (*conf.Config, error) { return conf.Load(s.ConfPath()) }}
+	defer r.disconnect()
+	err := answerProbes(ctx, probeSocket(s.StateFile), func(ctx context.Context) error {
+		state, err := readState(s.StateFile)
+		if err != nil {
+			return err
+		}
+		return r.check(ctx, state)
+	}, s.Log)
+	if err != nil {
+		s.Log.Warn().Err(err).Msg("each readiness probe will fetch the maps itself")
+	}
 }
 
 // presentDisks leaves out those that are not mounted, or a new OSD would fill the node's own disk. The
