@@ -6,8 +6,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Batch applies many changes of OSDs and PGs in one epoch. Each is accepted or refused by itself.
-// Those of OSDs come first. A PG gets at most one new interval, so invariant I7 holds from epoch to
+// Batch applies many changes of OSDs and PGs, and evictions, in one epoch. Each is accepted or refused by
+// itself. Those of OSDs come first. A PG gets at most one new interval, so invariant I7 holds from epoch to
 // epoch: a proposal for a PG that the batch has changed already is stale.
 type Batch struct {
 	_msgpack struct{} `msgpack:",as_array"`
@@ -26,6 +26,7 @@ const (
 	notBatched batchPass = iota
 	osdPass
 	pgPass
+	clientPass
 )
 
 // passOf lists the changes that a batch may hold. They work in place on the draft of the next map,
@@ -35,8 +36,12 @@ func passOf(s State, c Change) batchPass {
 	case *OSDBoot, *OSDDown, *OSDPlace, *Usage:
 		return osdPass
 	case *Block:
-		if _, _, holds := s.FS.Holder(c.Instance); c.Instance.Kind == wire.KindOSD && !holds {
+		switch _, _, holds := s.FS.Holder(c.Instance); {
+		case holds:
+		case c.Instance.Kind == wire.KindOSD:
 			return osdPass
+		case c.Instance.Kind == wire.KindClient && s.keepsFormer(): // a monitor before level 7 would refuse the batch
+			return clientPass
 		}
 	case *PGCAS, *PGDrop:
 		return pgPass
@@ -58,7 +63,7 @@ func (c *Batch) apply(e *edit) error {
 	inPlace := &edit{old: e.old, osd: e.old.OSD.Next(), base: e.old.OSD}
 	inPlace.old.OSD = inPlace.osd
 	e.batch = &batchResult{errs: make([]error, len(changes))}
-	for _, pass := range []batchPass{osdPass, pgPass} {
+	for _, pass := range []batchPass{osdPass, pgPass, clientPass} {
 		for i, change := range changes {
 			if passOf(e.old, change) != pass {
 				continue

@@ -56,13 +56,8 @@ func (s State) Logged(old State, c Change, at eventlog.Time) State {
 		if c.Automatic {
 			t.add(eventlog.MDS, eventlog.Info, "ranks", "%v: further ranks need daemons", c)
 		}
-	case *Block:
-		if c.Instance.Kind == wire.KindClient && s.OSD.IsBlocklisted(c.Instance) && !old.OSD.IsBlocklisted(c.Instance) {
-			t.add(eventlog.Client, eventlog.Warn, c.Instance.String(), "evicted: %s", c.Reason)
-		} else if c.Replace {
-			t.add(eventlog.Client, eventlog.Warn, c.Instance.String(), "may reclaim nothing: %s", c.Reason)
-		}
 	}
+	t.fences(c, map[wire.Instance]bool{})
 	s.Events = s.Events.Add(t.events...)
 	return s
 }
@@ -78,6 +73,26 @@ type transition struct {
 
 func (t *transition) add(kind eventlog.Kind, severity eventlog.Severity, subject, format string, a ...any) {
 	t.events = append(t.events, eventlog.Event{At: t.at, Kind: kind, Severity: severity, Subject: subject, Text: fmt.Sprintf(format, a...)})
+}
+
+// fences describes the evictions in a change. A batch may name a client twice, so told has those described.
+func (t *transition) fences(c Change, told map[wire.Instance]bool) {
+	switch c := c.(type) {
+	case *Block:
+		isNew := t.next.OSD.IsBlocklisted(c.Instance) && !t.old.OSD.IsBlocklisted(c.Instance) && !told[c.Instance]
+		if c.Instance.Kind == wire.KindClient && isNew {
+			told[c.Instance] = true
+			t.add(eventlog.Client, eventlog.Warn, c.Instance.String(), "evicted: %s", c.Reason)
+		} else if c.Replace {
+			t.add(eventlog.Client, eventlog.Warn, c.Instance.String(), "may reclaim nothing: %s", c.Reason)
+		}
+	case *Batch:
+		for _, record := range c.Records {
+			if inner, err := DecodeChange(record); err == nil { // otherwise the batch was refused
+				t.fences(inner, told)
+			}
+		}
+	}
 }
 
 func (t *transition) addOSD(id wire.OSDID, severity eventlog.Severity, text string) {

@@ -27,7 +27,7 @@ const (
 
 	// These bound the time that a monitor needs to apply one batch.
 	maxBatchOSDs = 32
-	maxBatchPGs  = 2048
+	maxBatchPGs  = 2048 // an eviction counts as a PG
 )
 
 // gathered is a change that waits for the next batch.
@@ -51,6 +51,8 @@ type batcher struct {
 	due        int64 // of the most urgent change
 	inRaft     bool
 	wave       int // the most PGs that were being filled at once, since none was
+
+	nextEviction int64 // evictions wait until then, because a batch has just taken some
 }
 
 func newBatcher() batcher {
@@ -154,6 +156,10 @@ func (l *Leader) patience(c Change) (wait int64, promotes bool) {
 	switch c := c.(type) {
 	case *OSDBoot, *OSDPlace:
 		return usual, false
+	case *Block:
+		if passOf(l.state, c) == clientPass { // a lone eviction does not wait
+			return max(l.batcher.nextEviction-l.now, 0), false
+		}
 	case *PGDrop:
 		if c.Surplus {
 			return moving, false
@@ -184,6 +190,9 @@ func (l *Leader) sendBatch() {
 		return
 	}
 	members := l.batcher.take(l.state)
+	if slices.ContainsFunc(members, func(g *gathered) bool { return passOf(l.state, g.change) == clientPass }) {
+		l.batcher.nextEviction = l.now + min(l.gatherTime(), maxUrgent)
+	}
 	if usage := l.movedUsage(); usage != nil {
 		members, l.usageAt = append(members, &gathered{change: usage}), l.now
 	}

@@ -111,6 +111,11 @@ func (c *site) step(ev Event) {
 	surveys := c.l.index.surveys
 	timed(&c.cost.step, func() { eff = c.l.Step(c.now, ev) })
 	c.surveys = max(c.surveys, c.l.index.surveys-surveys)
+	c.carryOut(eff)
+}
+
+// carryOut commits the proposals at once.
+func (c *site) carryOut(eff Effects) {
 	for _, p := range eff.Propose {
 		old, err := c.s, error(nil)
 		timed(&c.apply, func() { c.s, err = old.Apply(p.Change) })
