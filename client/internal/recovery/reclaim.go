@@ -26,22 +26,23 @@ import (
 // no caller sees its own changes missing.
 type reclaim struct {
 	*Recovery
-	life      uint64
-	forgotten chan struct{} // closed when the kernel trusts nothing of the old sessions
-	ranks     map[*session.Session]*evictedSession
-	files     map[*inode.Inode]*strandedFile
-	changes   []*strandedChange // in the order of each session
-	postponed []*request.Call   // to be started at the end
-	buffered  []restoredData
-	releases  []release
-	cuts      author.Cuts
-	spreadDue bool // a cut is newer than the last spreadCuts
-	processes *author.Processes
-	search    *holders.Search
-	lostNames map[entryName]bool // that a lost change has named
-	lostSizes map[wire.Ino]bool  // files whose truncation is lost
-	lostWork  []lostWork         // at most one for each step
-	missed    map[string]bool    // paths for which a snapshot has been reported
+	life       uint64
+	forgotten  chan struct{} // closed when the kernel trusts nothing of the old sessions
+	ranks      map[*session.Session]*evictedSession
+	files      map[*inode.Inode]*strandedFile
+	changes    []*strandedChange // in the order of each session
+	postponed  []*request.Call   // to be started at the end
+	buffered   []restoredData
+	releases   []release
+	cuts       author.Cuts
+	lostStores author.Cuts // those of the cuts that are for the stores to a mapping
+	spreadDue  bool        // a cut is newer than the last spreadCuts
+	processes  *author.Processes
+	search     *holders.Search
+	lostNames  map[entryName]bool // that a lost change has named
+	lostSizes  map[wire.Ino]bool  // files whose truncation is lost
+	lostWork   []lostWork         // at most one for each step
+	missed     map[string]bool    // paths for which a snapshot has been reported
 
 	firstLoss   author.Order // the earliest change that is lost; 0: none is
 	anyWithheld bool
@@ -59,7 +60,8 @@ type evictedSession struct {
 // finished. Without inherit it is lost.
 func (r *Recovery) beginReclaim(o *op.Op, inherit bool) *reclaim {
 	next := &reclaim{Recovery: r, ranks: map[*session.Session]*evictedSession{}, files: map[*inode.Inode]*strandedFile{},
-		missed: map[string]bool{}, cuts: author.Cuts{}, lostNames: map[entryName]bool{}, lostSizes: map[wire.Ino]bool{}}
+		missed: map[string]bool{}, cuts: author.Cuts{}, lostStores: author.Cuts{},
+		lostNames: map[entryName]bool{}, lostSizes: map[wire.Ino]bool{}}
 	if old := r.reclaim; old != nil && inherit {
 		old.takeFlushes(false)
 		*next = *old

@@ -193,11 +193,11 @@ func (r *reclaim) isCut(by author.Author, at author.Order) bool {
 
 func (r *reclaim) hasLostLock(by author.Author) bool { return r.cuts.Covers(r.processes, by, 0) }
 
-// covers reports whether a run is given up. Unless a lock is lost, any later change of its session that the
-// cluster has keeps the run, so that the program is left with a prefix.
+// covers reports whether a run is given up. Unless a lock or stores are lost, any later change of its session that
+// the cluster has keeps the run, so that the program is left with a prefix.
 func (r *reclaim) covers(run author.Run) bool {
 	return slices.ContainsFunc(run.Authors(), func(by author.Author) bool {
-		return r.isCut(by, run.At) && (!r.Env.Reached.Beyond(by, run.At) || r.hasLostLock(by))
+		return r.isCut(by, run.At) && (!r.Env.Reached.Beyond(by, run.At) || r.hasLostLock(by) || r.lostStores.Covers(r.processes, by, run.At))
 	})
 }
 

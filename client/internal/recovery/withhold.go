@@ -103,6 +103,7 @@ func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
 	if err != nil {
 		for _, by := range r.Kernel.LosePages(o, f.in) {
 			r.cut(by, beforeAll)
+			r.lostStores.Add(r.processes, by, beforeAll)
 		}
 	}
 	if err != nil && !f.discarded || f.deletedByOthers() {
