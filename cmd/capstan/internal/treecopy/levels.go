@@ -118,9 +118,9 @@ func isEmptyDirectory(path string) bool {
 }
 
 // hasOthersDirectory looks for one whose user or group is that of neither root. It tries some entries of the
-// destination, and what the first few of them hold.
+// destination, and the first entries of each of those.
 func (r *run) hasOthersDirectory(names []string) bool {
-	const maxListings = 16
+	const maxListings = 1024
 	src, dst := r.roots.src, r.roots.dst
 	isOthers := func(parent *node, name string) bool {
 		st, err := parent.StatEntry(name) // the copy reports what it cannot reach
