@@ -376,17 +376,17 @@ var errSilent = errors.New("silent")
 
 // ping asks the monitor for a sign of life, unless it has been silent for too long.
 func (c *Client) ping(h *handler, life *pulse) error {
-	answered := !life.silent()
-	if !life.ping() {
+	answered, busy := !life.silent(), h.busy.Load()
+	if !busy && !life.ping() { // a busy reader reads no answers
 		return errSilent
 	}
-	if h.led.Load() {
+	if h.led.Load() && !busy {
 		c.subscribe(life.conn)
 		return nil
 	}
-	// The first maps of this connection are still to come. Epoch 0 would ask for another copy.
+	// Maps are still to come, or are being decoded. Epoch 0 would ask for another copy.
 	_ = life.conn.SendNow(0, askForNoMaps()) // a failure closes the connection
-	if answered {
+	if answered && !h.led.Load() {
 		select {
 		case c.coming <- struct{}{}:
 		default:
@@ -415,6 +415,7 @@ func (c *Client) subscription() *wire.MonSubscribe {
 type handler struct {
 	c      *Client
 	led    atomic.Bool
+	busy   atomic.Bool // Frames is running
 	err    error
 	closed chan struct{}
 	keys   *keyring.Roster // the last on this connection
@@ -426,6 +427,8 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 	if h.unfit {
 		return
 	}
+	h.busy.Store(true)
+	defer h.busy.Store(false)
 	for i := range batch {
 		switch m := batch[i].Msg.(type) {
 		case *wire.MonMaps:
