@@ -339,7 +339,8 @@ func TestARevivalRepeatsTheTruncationsThatItsCopyHasMissed(t *testing.T) {
 		opt := walk.OnlineOptions{OnlyLosses: true, Losses: []clustermap.Loss{closedLoss(m.p.DataPool)}}
 		for _, want := range []int{0, 3} {
 			rep, err := walk.RepairOnline(t.Context(), m.s, m.p, opt)
-			if m.must(err); rep.CutObjects != want {
+			m.must(err)
+			if rep.CutObjects != want {
 				t.Errorf("with confirmed metadata %v, %d objects are cut", opt.Confirmed, rep.CutObjects)
 			}
 			opt.Confirmed = true
