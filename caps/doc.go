@@ -10,5 +10,5 @@
 // not. The sequence rules Q-a..Q-j and the bound B0 are methods of Record and tests of the
 // same names. Values in, values out: nothing here sends, waits or reads a clock.
 //
-// Start at bits.go, then record.go, ledger.go, loner.go.
+// Start at bits.go, then record.go, ledger.go, loner.go. crowd.go keeps large ledgers cheap.
 package caps

@@ -10,9 +10,7 @@ import (
 // The zero value is empty. It is not to be copied once it was used.
 type Ledger struct {
 	recs []*Record
-	// Until there is a second record, recs lies in one. From then on, one holds a record that
-	// covers all others (see Bounds). A field for that would put inodes in a larger size class.
-	one [1]*Record
+	one  [1]*Record // until there is a second record, recs lies here
 	Loner
 }
 
@@ -45,46 +43,49 @@ func (l *Ledger) Put(r *Record) {
 	if l.recs == nil {
 		l.recs = l.one[:0:1]
 	}
-	spills := len(l.recs) == 1 && cap(l.recs) == 1
+	c := l.crowd()
 	l.recs = slices.Insert(l.recs, i, r)
-	if spills {
-		l.one[0] = new(Record)
-		l.Tighten()
+	if len(l.recs) > 1 {
+		l.one[0] = nil
 	}
-	l.Note(r)
-}
-
-// Bounds returns supersets of what the clients were issued and of what they seek, in constant time.
-// With them, an update of a directory need not visit hundreds of caps that it does not affect.
-func (l *Ledger) Bounds() (issued, sought Bits) {
-	if len(l.recs) == 0 {
-		return 0, 0
-	}
-	return l.one[0].Issued, l.one[0].Sought()
-}
-
-// Note widens the bounds to cover r. It must follow each change that adds to r.Issued or r.Sought.
-func (l *Ledger) Note(r *Record) {
-	if cap(l.recs) > 1 {
-		l.one[0].Issued |= r.Issued
-		l.one[0].Wanted |= r.Sought()
-	}
-}
-
-// Tighten makes the bounds exact.
-func (l *Ledger) Tighten() {
-	if cap(l.recs) > 1 {
-		*l.one[0] = Record{Pending: Pin}
+	switch {
+	case c != nil:
+		c.add(r)
+	case len(l.recs) > few:
+		c = &crowd{}
 		for _, r := range l.recs {
-			l.Note(r)
+			c.add(r)
 		}
 	}
 }
 
-// Covers reports whether the bounds cover r.
+// Bounds returns what the clients were issued and what they seek. Its cost does not grow with their
+// number.
+func (l *Ledger) Bounds() (issued, sought Bits) {
+	for group := range l.Groups() {
+		issued |= group[0].Issued
+		sought |= group[0].Sought()
+	}
+	return issued, sought
+}
+
+// Note must follow an assignment to a field of r that Sample names. The methods of r need no Note.
+func (l *Ledger) Note(r *Record) { r.regroup() }
+
+// Tighten is Note for all records.
+func (l *Ledger) Tighten() {
+	for _, r := range l.recs {
+		r.regroup()
+	}
+}
+
+// Covers reports whether the ledger knows of all changes of r.
 func (l *Ledger) Covers(r *Record) bool {
-	issued, sought := l.Bounds()
-	return issued.Has(r.Issued) && sought.Has(r.Sought())
+	g := r.group
+	if g == nil {
+		return l.crowd() == nil
+	}
+	return g.crowd == l.crowd() && g.state == r.state() && g.members[r.place] == r
 }
 
 // Remove drops the client's record.
@@ -92,6 +93,9 @@ func (l *Ledger) Remove(client uint64) {
 	i, ok := l.find(client)
 	if !ok {
 		return
+	}
+	if c := l.crowd(); c != nil {
+		c.remove(l.recs[i])
 	}
 	l.recs = slices.Delete(l.recs, i, i+1)
 	if len(l.recs) == 0 {
@@ -109,7 +113,7 @@ func (l *Ledger) Len() int { return len(l.recs) }
 // Issued is the union of all bounds but that of one client (0: of nobody).
 func (l *Ledger) Issued(but uint64) Bits {
 	var b Bits
-	for _, r := range l.recs {
+	for _, r := range l.Sample() {
 		if r.Client != but {
 			b |= r.Issued
 		}
@@ -120,7 +124,7 @@ func (l *Ledger) Issued(but uint64) Bits {
 // Wanted is the union of what clients want, but that of one client and of stale ones.
 func (l *Ledger) Wanted(but uint64) Bits {
 	var b Bits
-	for _, r := range l.recs {
+	for _, r := range l.Sample() {
 		if r.Client != but && !r.Stale {
 			b |= r.Wanted
 		}
@@ -141,13 +145,15 @@ func (l *Ledger) Check() error {
 	if c := l.Loner.client; c != 0 && l.Get(c) == nil {
 		return fmt.Errorf("ledger: loner %d has no cap", c)
 	}
-	return l.Exclusive()
+	return exclusive(l.recs)
 }
 
 // Exclusive checks C1 and C2 on the bounds: who may change is alone with what he changes.
-func (l *Ledger) Exclusive() error {
-	for _, r := range l.recs {
-		for _, d := range l.recs {
+func (l *Ledger) Exclusive() error { return exclusive(l.Sample()) }
+
+func exclusive(recs []*Record) error {
+	for _, r := range recs {
+		for _, d := range recs {
 			if d == r {
 				continue
 			}

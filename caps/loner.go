@@ -41,17 +41,40 @@ func (l *Ledger) Ask(c uint64) {
 	if rec == nil || rec.asked != 0 {
 		return
 	}
-	rec.asked = 1
-	for _, r := range l.recs {
-		if r != rec {
-			rec.asked = max(rec.asked, r.asked+1)
+	var last uint32
+	for _, r := range l.Sample() {
+		last = max(last, r.asked)
+	}
+	if c := l.crowd(); c != nil {
+		if last == 0 { // the queue is empty, so its numbers start again
+			c.lastAsked = 0
 		}
+		last = c.lastAsked
+	}
+	rec.setAsked(last + 1)
+}
+
+func (r *Record) setAsked(place uint32) {
+	r.asked = place
+	r.regroup()
+}
+
+// dismissServed takes the clients that have what they want out of the queue for turns.
+func (l *Ledger) dismissServed() {
+	var served []*Record
+	for group := range l.Groups() {
+		if group[0].asked != 0 && !group[0].lacks() {
+			served = append(served, group...)
+		}
+	}
+	for _, r := range served {
+		r.setAsked(0)
 	}
 }
 
 // firstAsker is who waits for a turn longest, nil when nobody does; but is not looked at.
 func (l *Ledger) firstAsker(but uint64) (first *Record) {
-	for _, r := range l.recs {
+	for _, r := range l.Sample() {
 		if r.asked != 0 && r.Client != but && !r.Stale && (first == nil || r.asked < first.asked) {
 			first = r
 		}
@@ -85,7 +108,7 @@ const maxStriders = 4
 // file), or because they are few and all write interleaved records (want Fb without Fs).
 func (l *Ledger) Turns() bool {
 	appender, striders, interested := false, true, 0
-	for _, r := range l.recs {
+	for _, r := range l.Sample() {
 		if r.Stale || r.Wanted&interest == 0 {
 			continue
 		}
@@ -108,7 +131,7 @@ func (l *Ledger) Ideal(dir bool, now int64, t LonerTimes) (client uint64, again 
 	}
 	var only uint64
 	n := 0
-	for _, r := range l.recs {
+	for _, r := range l.Sample() {
 		if !r.Stale && r.Wanted&interest != 0 {
 			only = r.Client
 			n++
@@ -153,7 +176,7 @@ func (l *Ledger) LeftAlone(r *Record) bool {
 	if r.Client != l.client || !r.Stale || r.Issued&AnyWrite == 0 {
 		return false
 	}
-	for _, o := range l.recs {
+	for _, o := range l.Sample() {
 		if !o.Stale && o.Wanted&interest != 0 {
 			return false
 		}
@@ -169,8 +192,8 @@ func (l *Ledger) Served(now int64) bool {
 		return false
 	}
 	l.phase, l.since = served, now
-	cur.asked = 0
-	for _, r := range l.recs {
+	cur.setAsked(0)
+	for _, r := range l.Sample() {
 		if r.asked != 0 {
 			return true
 		}
@@ -181,11 +204,7 @@ func (l *Ledger) Served(now int64) bool {
 // turn is the loner among several appenders: the present one for a quantum at least, then
 // the first of those who asked.
 func (l *Ledger) turn(now int64, t LonerTimes) (uint64, int64) {
-	for _, r := range l.recs {
-		if !r.lacks() {
-			r.asked = 0
-		}
-	}
+	l.dismissServed()
 	next := l.firstAsker(l.client)
 	if cur := l.Get(l.client); cur != nil && !cur.Stale && cur.Wanted&interest != 0 {
 		if next == nil {
@@ -204,7 +223,7 @@ func (l *Ledger) turn(now int64, t LonerTimes) (uint64, int64) {
 	if next != nil {
 		return next.Client, 0
 	}
-	for _, r := range l.recs { // nobody asked in so many words
+	for _, r := range l.Sample() { // nobody asked in so many words
 		if !r.Stale && r.Wanted&FileExcl != 0 {
 			return r.Client, 0
 		}

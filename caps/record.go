@@ -31,6 +31,9 @@ type Record struct {
 	Writer     bool   // the client has the file open for writing
 	Keep       uint32 // the low bits of the snapshot that its writes name
 
+	place int32  // among the members of its group
+	group *group // nil in a small ledger
+
 	MaxSize uint64 // write range shown to the client (4.9)
 
 	chain.Links[Record] // of the session's
@@ -69,6 +72,7 @@ func (r *Record) Tell(may Bits, now int64) Verdict {
 		r.Pending &^= lost
 		r.Seq++ // Q-a
 		r.NarrowAt = r.Seq
+		r.regroup()
 		return Revoke
 	}
 	gain := may &^ r.Pending
@@ -78,6 +82,7 @@ func (r *Record) Tell(may Bits, now int64) Verdict {
 	r.add(gain)
 	r.Seq++
 	r.IssueSeq = r.Seq
+	r.regroup()
 	return Grant
 }
 
@@ -92,6 +97,7 @@ func (r *Record) Show(gain Bits) {
 	}
 	r.Seq++
 	r.IssueSeq = r.Seq
+	r.regroup()
 }
 
 func (r *Record) add(gain Bits) {
@@ -123,6 +129,7 @@ func (r *Record) Answer(seq uint32, retained Bits) bool {
 	if !r.Revoking() {
 		r.RevokedAt, r.AskedTwice = 0, false
 	}
+	r.regroup()
 	return r.Issued != before
 }
 
@@ -153,6 +160,7 @@ func (r *Record) Seize(bits Bits) {
 	if !r.Revoking() {
 		r.RevokedAt, r.AskedTwice = 0, false
 	}
+	r.regroup()
 }
 
 // Check reports a broken record: the walk that tests run after every step.

@@ -85,4 +85,7 @@ type Event struct {
 	LastStepNs int64
 	// BusyNs is how long the daemon was busy, also outside of steps, since it last said so.
 	BusyNs int64
+	// LagNs is how long a message of a client may have been waiting for the rank. Clients get that
+	// much longer to answer.
+	LagNs int64
 }

@@ -15,7 +15,7 @@ func (r *Rank) Step(ev Event) *Effects {
 	r.eff.reset()
 	r.env.BeginStep()
 	r.env.Work(1)
-	r.env.Now = max(r.env.Now, ev.Now)
+	r.env.Advance(ev.Now, ev.LagNs)
 	if ev.Wall != (wire.Time{}) {
 		r.env.Wall = ev.Wall
 		r.env.WallAgreed = ev.WallAgreed

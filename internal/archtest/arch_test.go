@@ -53,7 +53,7 @@ var allowed = map[string][]string{
 	"fsck/internal/guess":   {"mds", "wire", "internal/base/xattr"},
 	"fsck/walk":             {"fsck", "fsck/internal/extsort", "fsck/internal/guess", "mds", "journal", "internal/rankjournal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server": { // journal: it does the core's I/O on the rank's journal objects
-		"mds/internal/fairshare", "mds/internal/locksvc", "mds/internal/objio", "mds/internal/snaptable",
+		"mds/internal/env", "mds/internal/fairshare", "mds/internal/locksvc", "mds/internal/objio", "mds/internal/snaptable",
 		"internal/shell/access", "mds", "mds/balancer", "objecter",
 		"monc", "msgr", "wire", "clustermap", "journal", "internal/shell/admin", "internal/shell/netprobe",
 	},

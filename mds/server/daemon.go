@@ -134,6 +134,7 @@ type Daemon struct {
 	gate     *gate // clients pass it before they take mu
 	poller   *netPoller
 	mu       sync.Mutex
+	lag      lagMeter
 	rank     *mds.Rank // nil until a rank was assigned
 	num      wire.Rank
 	assigned wire.Epoch

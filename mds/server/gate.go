@@ -30,6 +30,7 @@ type gate struct {
 type gateWaiter struct {
 	account *fairshare.Account
 	use     fairshare.Account // when it began to wait
+	since   int64
 	wake    chan struct{}
 	// A free gate goes to whoever comes first, so that it is not idle while a goroutine wakes up. A
 	// waiter that has lost that race once is handed the gate.
@@ -64,7 +65,7 @@ func (g *gate) lighterWaits(a *fairshare.Account) bool {
 }
 
 func (g *gate) wait(a *fairshare.Account) {
-	w := &gateWaiter{account: a, use: *a, wake: make(chan struct{}, 1)}
+	w := &gateWaiter{account: a, use: *a, since: g.now(), wake: make(chan struct{}, 1)}
 	i, _ := slices.BinarySearchFunc(g.queue, w, func(other, w *gateWaiter) int {
 		if w.use.Compare(other.use) < 0 {
 			return 1
@@ -84,6 +85,17 @@ func (g *gate) wait(a *fairshare.Account) {
 	i = slices.Index(g.queue, w)
 	g.queue = slices.Delete(g.queue, i, i+1)
 	g.waiting.Add(-1)
+}
+
+// longestWaitNs returns how long the earliest of the waiting clients has waited.
+func (g *gate) longestWaitNs() (longest int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := g.now()
+	for _, w := range g.queue {
+		longest = max(longest, now-w.since)
+	}
+	return longest
 }
 
 func (g *gate) charge() {

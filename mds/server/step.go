@@ -167,8 +167,10 @@ func (d *Daemon) step(ev mds.Event) {
 	ev.Wall, ev.WallAgreed = wire.TimeOf(wall), agreed
 	ev.Muted = ev.Now >= d.lease.Load() || ev.Now < d.quiet
 	ev.LastStepNs, ev.BusyNs = d.busy.take(ev.Now)
+	ev.LagNs = d.lag.at(ev.Now, ev.LagNs)
 	d.stats.Steps++
 	eff := d.rank.Step(ev)
+	d.lag.expect(eff.NextTick, ev.Now)
 	for i := range eff.Logs {
 		d.log.WithLevel(level(eff.Logs[i].Level)).Msg(eff.Logs[i].Text)
 	}
@@ -304,7 +306,7 @@ func (d *Daemon) tick() {
 	d.mu.Lock()
 	d.timerAt = 0
 	d.release(now())
-	d.event(mds.Event{Kind: mds.Tick})
+	d.event(mds.Event{Kind: mds.Tick, LagNs: d.gate.longestWaitNs()})
 	touched := d.takeTouched()
 	d.mu.Unlock()
 	flush(touched, nil)

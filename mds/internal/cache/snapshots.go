@@ -43,16 +43,14 @@ func (in *Inode) addWritable() {
 	}
 }
 
-// reviewWritable leaves a file with many caps to Writable, so that no change of one cap visits all.
 func (in *Inode) reviewWritable() {
-	const few = 8
-	if in.writable && in.Caps.Len() <= few && !in.mayChange() {
+	if in.writable && !in.mayChange() {
 		in.cache.dropWritable(in)
 	}
 }
 
 func (in *Inode) mayChange() bool {
-	return slices.ContainsFunc(in.Caps.All(), MayWrite) || in.file != nil && in.file.Probing
+	return slices.ContainsFunc(in.Caps.Sample(), MayWrite) || in.file != nil && in.file.Probing
 }
 
 func (c *Cache) dropWritable(in *Inode) {

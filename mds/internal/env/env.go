@@ -48,6 +48,7 @@ type Env struct {
 
 	MutedAt int64 // when the shell last held output back (LS)
 
+	lagNs    int64
 	ids      uint64
 	work     int
 	jobs     []Job

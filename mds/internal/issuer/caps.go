@@ -252,7 +252,6 @@ func (c *Caps) Reissue(in *cache.Inode) {
 				c.reissue(s, in, rec)
 			}
 		}
-		in.Caps.Tighten()
 	}
 	wakeOpens(in)
 }
@@ -349,7 +348,7 @@ func (c *Caps) Check() {
 		must.Holdf(err == nil, "%v: %v", in, err)
 		for _, rec := range in.Caps.All() {
 			must.Holdf(rec.Issued == 0 || rec.Pending.Has(caps.Pin), "%v: %v has no p", in, rec)
-			must.Holdf(in.Caps.Covers(rec), "%v: %v exceeds the ledger's bounds", in, rec)
+			must.Holdf(in.Caps.Covers(rec), "%v: the ledger has missed a change of %v", in, rec)
 		}
 	}
 	for _, s := range slices.Concat(c.Sessions.All(), c.Sessions.Fenced()) {

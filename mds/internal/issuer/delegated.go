@@ -29,8 +29,10 @@ func (d *delegated) Holder(dir *cache.Inode) *caps.Record {
 	if dir == nil || d.bit == caps.FileExcl {
 		return Delegate(dir)
 	}
-	if i := slices.IndexFunc(dir.Caps.All(), func(rec *caps.Record) bool { return rec.Issued.Has(d.bit) }); i >= 0 {
-		return dir.Caps.All()[i]
+	for _, rec := range dir.Caps.Sample() {
+		if rec.Issued.Has(d.bit) {
+			return rec
+		}
 	}
 	return nil
 }

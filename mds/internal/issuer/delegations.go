@@ -44,7 +44,6 @@ func (d *Delegations) Grant(dir *cache.Inode, s *sessions.Session) bool {
 		return false
 	}
 	rec.Show(caps.FileExcl)
-	dir.Caps.Note(rec)
 	d.add(dir)
 	return true
 }

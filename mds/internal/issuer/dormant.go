@@ -53,7 +53,6 @@ func (d *ReadDelegations) Run() bool {
 		d.Recall([]*cache.Inode{dir}, func() {
 			files := d.files[dir]
 			delete(d.files, dir)
-			dir.Caps.Tighten()
 			d.caps.Env.Do(env.Each(files, func(file *cache.Inode) {
 				delete(d.waiting, file)
 				if !file.Dropped() {

@@ -111,9 +111,6 @@ func trusted(b caps.Bits) (m wire.AttrMask) {
 // Unwritten returns the attributes that no client may have changed locally.
 func Unwritten(in *cache.Inode) wire.AttrMask {
 	issued, _ := in.Caps.Bounds()
-	if !IdleCaps.Has(issued) {
-		issued = in.Caps.Issued(0)
-	}
 	m := wire.MaskAll &^ trusted(issued&Issuable(in)&^caps.AllShared)
 	if issued&(caps.FileWr|caps.FileBuffer) != 0 || probing(in) {
 		m &^= wire.MaskFile

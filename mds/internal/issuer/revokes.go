@@ -144,7 +144,10 @@ func (r *Revokes) OnBusy(s *sessions.Session, m *wire.CapBusy) {
 
 func (r *Revokes) checkAt(at int64) { r.Env.TickBy(&r.caps.timer, at) }
 
-func (r *Revokes) due(s Stage, v Revoke) int64 { return v.Since + r.deadlineNs()*int64(s+1)/2 }
+// due leaves out the time by which the rank is behind its clients' messages.
+func (r *Revokes) due(s Stage, v Revoke) int64 {
+	return v.Since + r.deadlineNs()*int64(s+1)/2 + r.Env.LagNs()
+}
 
 func (r *Revokes) tick() {
 	r.escalate(Sent, r.repeat)
@@ -272,10 +275,10 @@ func (r *Revokes) endOverdue(v *Revoke) bool {
 	case now > v.Since && (r.restart(*v) || r.extend(*v)):
 		return true
 	case v.renewed != 0 && s.State() == sessions.Open: // its answer may be right behind the renewal
-		if now >= v.renewed+r.deadlineNs()/2 {
+		if r.Env.ReadUpTo() >= v.renewed+r.deadlineNs()/2 {
 			r.Sessions.Evict(s, reasonNoAnswer)
 		}
-	case v.needsFence() && now >= v.Since+r.deadlineNs(): // the revoke was widened since
+	case v.needsFence() && r.Env.ReadUpTo() >= v.Since+r.deadlineNs(): // the revoke was widened since
 		r.Sessions.Evict(s, reasonNoAnswer)
 	case v.needsFence():
 		r.Sessions.Want(s)

@@ -45,7 +45,16 @@ func (c *Caps) dropLeases(s *sessions.Session) {
 func (c *Caps) SetStale(s *sessions.Session, stale bool) {
 	c.each(s, func(in *cache.Inode, rec *caps.Record) {
 		rec.Stale = stale
+		in.Caps.Note(rec)
 		c.Engine.Changed(in)
+	})
+}
+
+// EndGrants stops grants to a session that is being evicted. Its fence will evaluate the locks.
+func (c *Caps) EndGrants(s *sessions.Session) {
+	c.each(s, func(in *cache.Inode, rec *caps.Record) {
+		rec.Stale = true
+		in.Caps.Note(rec)
 	})
 }
 
@@ -104,6 +113,7 @@ func (c *Caps) Fence(s *sessions.Session) {
 		}
 		c.seize(s, rec, sessions.FencedCaps)
 		rec.Wanted = 0
+		in.Caps.Note(rec)
 		if rec.Issued&^caps.Pin == 0 {
 			c.drop(in, s, rec, c.TrimRanges)
 		} else {

@@ -48,7 +48,7 @@ func (x *export) freeze() errno.Code {
 	}
 	inUse := func(c *caps.Record) bool { return (c.Issued|c.Pending)&^caps.Pin != 0 }
 	for _, in := range inodes {
-		if in == x.Root || slices.ContainsFunc(in.Caps.All(), inUse) {
+		if in == x.Root || slices.ContainsFunc(in.Caps.Sample(), inUse) {
 			x.Caps.Refresh(in)
 		}
 		x.revokeLeasesIn(in)
@@ -126,7 +126,7 @@ func (x *export) drained() bool {
 		}
 	}
 	coversAll := func(c *caps.Record) bool { return c.Issued&replica.DirCaps != 0 }
-	if x.fragOf != nil && slices.ContainsFunc(x.fragOf.Inode().Caps.All(), coversAll) {
+	if x.fragOf != nil && slices.ContainsFunc(x.fragOf.Inode().Caps.Sample(), coversAll) {
 		return false
 	}
 	return len(x.Stats.Loading()) == 0 // their propagation could change the subtree

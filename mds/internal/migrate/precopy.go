@@ -71,7 +71,7 @@ func (p *precopy) collect(now int64) {
 }
 
 func capsReturned(in *cache.Inode) bool {
-	return in.Dropped() || !slices.ContainsFunc(in.Caps.All(), (*caps.Record).Revoking)
+	return in.Dropped() || !slices.ContainsFunc(in.Caps.Sample(), (*caps.Record).Revoking)
 }
 
 func leasesReturned(dn *cache.Dentry) bool {
@@ -108,7 +108,7 @@ func (x *export) isSmall() bool { return x.reader.entries <= x.Config.Entries/32
 
 func countHeld(inodes []*cache.Inode) (n int) {
 	for _, in := range inodes {
-		if slices.ContainsFunc(in.Caps.All(), unwanted) {
+		if slices.ContainsFunc(in.Caps.Sample(), unwanted) {
 			n++
 		}
 	}

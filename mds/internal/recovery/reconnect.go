@@ -1,8 +1,6 @@
 package recovery
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -17,6 +15,17 @@ import (
 // The window closes after this long without a reconnect, and lasts at most that long.
 const windowIdleNs, windowMaxNs = 3e9, 10e9
 
+// windowProgressNs is added to the second limit by each session's first answer. So the window stays
+// open while a large site returns at any useful rate, but a looping client cannot hold it open.
+const windowProgressNs = 50e6
+
+// crowdNs returns what is added to both limits for n sessions. All clients connect at once, and the
+// rank hears of none before its handshake, which competes with all others.
+func crowdNs(n int) int64 {
+	const free, sessionNs = 100, 2e6
+	return int64(max(0, n-free)) * sessionNs
+}
+
 // windowMarkedNs replaces windowIdleNs if other clients are back and only wait for those that were
 // marked as silent. These get a moment, since they may have been cut off from the old holder alone.
 const windowMarkedNs = 300e6
@@ -28,6 +37,8 @@ type window struct {
 	lastAnswer int64
 	attended   bool // a client that was not marked as silent has reconnected
 	idleNs     int64
+	maxNs      int64
+	searching  []*sessions.Session // those with lookups in flight, and some whose lookups have ended
 	reclaimed  []*cache.Inode
 	opening    map[wire.Ino][]func() // searches that wait for a directory
 	timer      timer.Timer
@@ -41,6 +52,7 @@ type window struct {
 type client struct {
 	lookups  int // of declared inodes, in flight
 	attempt  int // counts lost transports
+	answered bool // over any transport
 	hasLocks bool
 	uncached map[wire.Ino][]wire.ReconnectCap // by directory: their inodes are yet to be read
 	missing  map[wire.Ino]wire.ReconnectCap   // on inodes that client replay may create again
@@ -57,6 +69,7 @@ type exported struct {
 func (r *Recovery) startReconnect() {
 	r.Host.Enter(clustermap.RankReconnect)
 	r.window = window{open: true, lastAnswer: r.Env.Now, idleNs: windowIdleNs, opening: map[wire.Ino][]func(){}}
+	r.window.maxNs = min(r.Sessions.Times.Revoke, windowMaxNs) + crowdNs(r.Sessions.Len())
 	r.Sessions.ExpectReconnects()
 	for _, s := range r.Sessions.All() {
 		r.clients[s] = &client{}
@@ -75,12 +88,20 @@ func (r *Recovery) reconnected(known bool) *wire.Reconnected {
 	return &wire.Reconnected{Known: known, RankInstance: r.Instance, Barrier: r.Store.Barrier()}
 }
 
+func (r *Recovery) noteAnswer(c *client) {
+	r.window.lastAnswer = r.Env.Now
+	if !c.answered {
+		c.answered = true
+		r.window.maxNs += windowProgressNs
+	}
+}
+
 // OnOpen opens a session. If the journal has it, the client missed the reply and so holds nothing.
 func (r *Recovery) OnOpen(m sessions.OpenRequest) {
 	s := r.Sessions.Get(m.ID)
 	if c := r.clients[s]; c != nil && reconnecting(s) && c.lookups+len(c.uncached)+s.Caps.Len() == 0 &&
 		!c.hasLocks && !r.Env.Blocklisted(m.Instance) {
-		r.window.lastAnswer = r.Env.Now
+		r.noteAnswer(c)
 		r.Sessions.Reconnected(s)
 	}
 	r.Sessions.Open(m)
@@ -100,13 +121,13 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 		r.Sessions.Evict(s, sessions.ReasonFenced)
 		return
 	}
-	r.window.lastAnswer = r.Env.Now
+	c := r.clients[s]
+	r.noteAnswer(c)
 	r.window.attended = r.window.attended || s.MayCache()
 	r.Sessions.Declaring(s, m.Last)
 	s.Done.Acknowledge(m.Oldest)
 	s.Features |= m.Features
-	c := r.clients[s]
-	c.lookups++ // keeps the window open while cached inodes are found at once
+	r.beginLookup(s) // keeps the window open while cached inodes are found at once
 	c.hasLocks = c.hasLocks || len(m.Locks) > 0
 	r.Env.Work(len(m.Locks) + len(m.Caps))
 	for _, l := range m.Locks {
@@ -158,7 +179,7 @@ func (c *client) noteExport(ino wire.Ino, p subtree.Place) bool {
 func (r *Recovery) lookup(s *sessions.Session, found func(subtree.Place)) func(subtree.Place) {
 	c := r.clients[s]
 	attempt := c.attempt
-	c.lookups++
+	r.beginLookup(s)
 	return func(p subtree.Place) {
 		if c.attempt == attempt && s.State() != sessions.Dead {
 			found(p)
@@ -169,20 +190,39 @@ func (r *Recovery) lookup(s *sessions.Session, found func(subtree.Place)) func(s
 	}
 }
 
+func (r *Recovery) beginLookup(s *sessions.Session) {
+	c := r.clients[s]
+	if c.lookups++; c.lookups == 1 {
+		r.window.searching = append(r.window.searching, s)
+	}
+}
+
+// searching reports whether the inodes of a reconnecting session are still being looked up.
+func (r *Recovery) searching() bool {
+	for w := &r.window; len(w.searching) > 0; w.searching = w.searching[1:] {
+		if s := w.searching[0]; reconnecting(s) && r.clients[s].lookups > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // Disconnected forgets an unfinished declaration, which the client repeats over its next transport.
 // Its caps stay, since declaring one twice does no harm.
 func (r *Recovery) Disconnected(id uint64) {
 	r.inbox.disconnected(id)
 	s := r.Sessions.Get(id)
 	if c := r.clients[s]; c != nil && reconnecting(s) && !r.window.rejoining {
-		*c = client{lookups: c.lookups, attempt: c.attempt + 1}
+		*c = client{lookups: c.lookups, attempt: c.attempt + 1, answered: c.answered}
 		r.Sessions.Undeclare(s)
 		r.Locks.DropClaims(s)
 	}
 }
 
+// windowEnd leaves out the time by which the rank is behind its clients' messages.
 func (r *Recovery) windowEnd() int64 {
-	return min(r.window.lastAnswer+r.window.idleNs, r.window.announcedAt+min(r.Sessions.Times.Revoke, windowMaxNs))
+	w := &r.window
+	return min(w.lastAnswer+w.idleNs, w.announcedAt+w.maxNs) + r.Env.LagNs()
 }
 
 // Tick sends deferred grants, and evicts the sessions that have missed the window.
@@ -191,37 +231,35 @@ func (r *Recovery) Tick() {
 	if !r.window.open || !r.window.announced || r.Env.Now < r.windowEnd() || len(r.inbox.queue) > 0 {
 		return
 	}
+	if r.Sessions.Awaited().Undeclared == 0 {
+		return
+	}
+	r.Env.Work(r.Sessions.Len() / 8)
 	for _, s := range r.Sessions.All() {
-		if undeclared(s) {
+		if s.Undeclared() {
 			r.Sessions.Evict(s, "it did not reconnect in time")
 		}
 	}
 }
-
-func undeclared(s *sessions.Session) bool { return reconnecting(s) && !s.Declared() }
-
-func expected(s *sessions.Session) bool { return undeclared(s) && s.MayCache() }
 
 // checkWindow goes on to rejoin once every session has declared all or has been fenced.
 func (r *Recovery) checkWindow() {
 	if !r.window.open || r.window.rejoining || r.Env.State != clustermap.RankReconnect {
 		return
 	}
-	busy := func(s *sessions.Session) bool {
-		return s.State() == sessions.Evicting || reconnecting(s) && r.clients[s].lookups > 0
-	}
 	if !r.window.announced {
 		r.window.announced = !r.Env.ShownInReplay()
 		r.window.announcedAt, r.window.lastAnswer = r.Env.Now, r.Env.Now
 	}
-	r.window.idleNs = windowIdleNs
-	if r.window.attended && !slices.ContainsFunc(r.Sessions.All(), expected) {
+	awaited, searching := r.Sessions.Awaited(), r.searching()
+	r.window.idleNs = windowIdleNs + crowdNs(awaited.Undeclared)
+	if r.window.attended && awaited.Caching == 0 {
 		r.window.idleNs = windowMarkedNs
 	}
 	r.Env.Timers.Stop(&r.window.timer)
-	if slices.ContainsFunc(r.Sessions.All(), undeclared) {
+	if awaited.Undeclared > 0 {
 		r.Env.Timers.Set(&r.window.timer, r.windowEnd())
-	} else if !slices.ContainsFunc(r.Sessions.All(), busy) {
+	} else if awaited.Evicting == 0 && !searching {
 		r.rejoin()
 	}
 }

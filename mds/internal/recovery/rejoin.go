@@ -28,6 +28,7 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 	issuer.Assume(rec, issued)
 	issuer.SuspectMapping(s, in, rec)
 	in.NoteCap(rec)
+	r.Env.Work(len(in.Caps.Sample()) / 8)
 	if err := in.Caps.Exclusive(); err != nil {
 		// One of two clients is wrong. The fence stops its writes, and the quiet period its cache.
 		r.Env.Errorf("session %v claims %v: %v", s.Instance, issued, err)
@@ -110,7 +111,7 @@ func (r *Recovery) endRejoin() {
 func (r *Recovery) chooseLockState(in *cache.Inode) {
 	var writer uint64
 	users := 0
-	for _, rec := range in.Caps.All() {
+	for _, rec := range in.Caps.Sample() {
 		if rec.Issued&caps.FileMask != 0 {
 			users++
 		}

@@ -24,7 +24,7 @@ func (q *Request) Fence() wire.Epoch {
 // Contested reports whether another client has changed in since a fence, or may be doing so. in may be nil.
 func Contested(in *cache.Inode, client uint64, fence wire.Epoch) bool {
 	writes := func(rec *caps.Record) bool { return rec.Client != client && rec.Issued&caps.AnyWrite != 0 }
-	return in != nil && (in.Rec.ChangedSince(fence) || in.IsReg() && slices.ContainsFunc(in.Caps.All(), writes))
+	return in != nil && (in.Rec.ChangedSince(fence) || in.IsReg() && slices.ContainsFunc(in.Caps.Sample(), writes))
 }
 
 // checkClaims runs with the locks held. It refuses to reclaim what another client has changed or locked

@@ -9,10 +9,11 @@ import (
 // on applies an event to a session, and reports whether its state has a move for that.
 func (t *Table) on(s *Session, e sessiontable.RankEvent) (moved bool) {
 	before := s.life
-	s.life, moved = sessiontable.Ranks.Next(before, e)
-	if s.life == before {
+	next, moved := sessiontable.Ranks.Next(before, e)
+	if next == before {
 		return moved
 	}
+	t.setLife(s, next)
 	t.followColumns(s, before)
 	t.enter(s)
 	t.arm(s)
@@ -79,13 +80,13 @@ func (t *Table) clocks(s *Session) sessiontable.Clocks {
 }
 
 func (t *Table) due(s *Session) (e sessiontable.RankEvent, next int64) {
-	return sessiontable.Ranks.Due(s.life, t.Times, t.clocks(s), t.Env.Now)
+	return sessiontable.Ranks.Due(s.life, t.Times, t.clocks(s), t.Env.ReadUpTo())
 }
 
 // arm asks for a tick at the next deadline of s.
 func (t *Table) arm(s *Session) {
 	if _, next := t.due(s); next != sessiontable.Never {
-		t.checkAt(next)
+		t.checkAt(next + t.Env.LagNs())
 	}
 }
 

@@ -45,7 +45,7 @@ func (t *Table) askForFence(s *Session) {
 	t.Send(s, 0, 0, &wire.Evicted{Reason: why})
 	s.unrecovered = t.Env.State < clustermap.RankActive
 	s.untracked = t.Absences.untracked(s)
-	t.EachCap(s, func(rec *caps.Record) { rec.Stale = true })
+	t.Caps.EndGrants(s)
 	t.Requests.Kill(s)
 	t.Host.Blocklist(s.Instance, why+" ("+s.Mount()+")")
 	t.Host.Hangup(s.ID())

@@ -82,7 +82,8 @@ func (m *Marks) Adopt(previous journal.Incarnation) {
 		if !marked || m.writer != previous {
 			continue
 		}
-		s.life, _ = sessiontable.Ranks.Next(s.life, sessiontable.OnMark)
+		life, _ := sessiontable.Ranks.Next(s.life, sessiontable.OnMark)
+		t.setLife(s, life)
 		// Two servers' clocks only decide for how long the client is still expected back.
 		silentSec := min(max(t.Env.Wall.Sec-since, 0), t.Times.Autoclose()/1e9)
 		s.LastRenew = t.Env.Now - max(silentSec*1e9, t.Times.Silence())

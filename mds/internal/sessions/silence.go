@@ -37,6 +37,9 @@ func (t *Table) Heard(s *Session) {
 	s.disconnected = false
 }
 
+// An outage is the latest absence for which sessions were excused.
+type outage struct{ leftAt, excusedAt int64 }
+
 // excuseOutage follows a message of a client that was last heard at leftAt. If that was away, the sessions
 // that fell silent with it get R to return too. Otherwise the first host to return after the failure of a
 // switch would evict the others.
@@ -44,6 +47,12 @@ func (t *Table) excuseOutage(leftAt int64) {
 	if !t.Times.WasAway(t.Env.Now - leftAt) {
 		return
 	}
+	// A whole site returns within moments, and one pass over the sessions serves many of its clients.
+	const spacingNs = 10_000 // for each session
+	if last := t.outage; leftAt >= last.leftAt && t.Env.Now-last.excusedAt < int64(len(t.order))*spacingNs {
+		return
+	}
+	t.outage = outage{leftAt: leftAt, excusedAt: t.Env.Now}
 	t.Env.Work(len(t.order) / 8)
 	for _, s := range t.order {
 		if t.Times.SharesOutage(s.LastRenew, leftAt) {

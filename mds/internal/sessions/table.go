@@ -56,6 +56,7 @@ type Deps struct {
 	// All methods of Caps but Resume queue jobs of the session.
 	Caps interface {
 		SetStale(s *Session, stale bool)
+		EndGrants(*Session)
 		// Silenced follows when s has been silent for so long that its host caches nothing.
 		Silenced(*Session)
 		Resend(*Session)
@@ -86,11 +87,13 @@ type Table struct {
 
 	byID             map[uint64]*Session
 	order, fenced    []*Session
+	awaited          Awaited
 	fencedByID       map[uint64]*Session
 	earlyOpens       []OpenRequest
 	evictions        uint64
 	timer, safeTimer timer.Timer
 	missing          []*Session
+	outage           outage
 	quiet            quiet
 }
 
@@ -127,6 +130,7 @@ func (t *Table) Add(instance wire.Instance, host string, state sessiontable.Rank
 	now := t.Env.Now
 	s := &Session{Instance: instance, Host: host, life: sessiontable.Ranks.Start(state), LastRenew: now, LastRequest: now, heardAt: now}
 	t.byID[s.ID()], t.order = s, append(t.order, s)
+	t.awaited.count(s, 1)
 	return s
 }
 
@@ -164,7 +168,7 @@ func (t *Table) Replay(opened []record.Session, closed []uint64) {
 	}
 	for _, id := range closed {
 		if s := t.byID[id]; s != nil {
-			s.life = sessiontable.Ranks.Start(sessiontable.Closed)
+			t.setLife(s, sessiontable.Ranks.Start(sessiontable.Closed))
 			t.remove(s)
 		}
 	}
