@@ -20,14 +20,15 @@ const (
 // state is what the members of a group have in common.
 type state struct {
 	issued, pending, wanted Bits
-	stale, mapped, stores   bool
+	stale, opening          bool
+	mapped, stores          bool
 	asked                   bool // they queue for turns
 	shown                   bool // a message has named their caps
 }
 
 func (r *Record) state() state {
-	return state{issued: r.Issued, pending: r.Pending, wanted: r.Wanted, stale: r.Stale, mapped: r.Mapped,
-		stores: r.Stores, asked: r.asked != 0, shown: r.IssueSeq != 0 || r.Issued != 0}
+	return state{issued: r.Issued, pending: r.Pending, wanted: r.Wanted, stale: r.Stale, opening: r.Opening,
+		mapped: r.Mapped, stores: r.Stores, asked: r.asked != 0, shown: r.IssueSeq != 0 || r.Issued != 0}
 }
 
 // A group is the records of one state. Its members are a heap by their place in the queue for turns,
@@ -107,8 +108,8 @@ func (l *Ledger) crowd() *crowd {
 }
 
 // Sample returns records that stand for all: five of each state, or as many as there are. So it has
-// a record that meets a condition on Issued, Pending, Wanted, Stale, Mapped and Stores if the ledger
-// has one, even if four clients are excepted. The slice is valid until the next change of a record.
+// a record that meets a condition on Issued, Pending, Wanted, Stale, Opening, Mapped and Stores if the
+// ledger has such a record, even if four clients are excepted. The slice is valid until a record changes.
 func (l *Ledger) Sample() []*Record {
 	c := l.crowd()
 	if c == nil {

@@ -29,6 +29,7 @@ type Record struct {
 	Mapped     bool   // the client may have dirty pages without holding Fw
 	Stores     bool   // a program has been seen to store to a mapping
 	Writer     bool   // the client has the file open for writing
+	Opening    bool   // an open waits, whose reply will carry what the client gains
 	Keep       uint32 // the low bits of the snapshot that its writes name
 
 	place int32  // among the members of its group

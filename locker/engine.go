@@ -3,7 +3,6 @@ package locker
 import (
 	"fmt"
 
-	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -311,8 +310,11 @@ func (l *Lock) blocked(row *Row, tell func(string)) (why int) {
 				n = 0 // nobody has more than the goal allows to all
 			}
 		}
-		for i := range n {
-			cl := l.obj.Client(i)
+		var sample []ClientCaps
+		if tell == nil {
+			sample = sampleOf(l.obj, n)
+		}
+		for cl := range visit(l.obj, n, sample) {
 			if over := ti.letters(cl.Issued) &^ l.letters(goal, cl.Client, loner, replica); over != 0 {
 				why |= byCaps
 				if tell == nil {
@@ -392,12 +394,7 @@ func (e *Engine) touchCaps(obj Object) {
 
 // mayClear is rule SO1 over all locks of obj.
 func (e *Engine) mayClear(obj Object, loner uint64) bool {
-	var issued caps.Bits
-	for i, n := 0, obj.Clients(); i < n; i++ {
-		if cl := obj.Client(i); cl.Client == loner {
-			issued = cl.Issued
-		}
-	}
+	issued := issuedTo(obj, loner)
 	locks := obj.Locks()
 	for i := range locks {
 		l := &locks[i]
@@ -430,15 +427,12 @@ func (e *Engine) mayClear(obj Object, loner uint64) bool {
 // Force starts applying a client's flush to l: a wrlock regardless of the row (FW). It is
 // legal iff the flusher's bound still has x, w or b of the group; false otherwise.
 func (e *Engine) Force(l *Lock, client uint64) bool {
-	ti := &types[l.typ]
-	for i, n := 0, l.obj.Clients(); i < n; i++ {
-		if cl := l.obj.Client(i); cl.Client == client && cl.Issued&ti.bits(lx|lw|lb) != 0 {
-			x := e.extend(l)
-			x.forced = append(x.forced, client)
-			return true
-		}
+	if issuedTo(l.obj, client)&types[l.typ].bits(lx|lw|lb) == 0 {
+		return false
 	}
-	return false
+	x := e.extend(l)
+	x.forced = append(x.forced, client)
+	return true
 }
 
 // Unforce ends it, after the flush was applied and submitted.

@@ -249,8 +249,7 @@ func (e *Engine) conditions(l *Lock, need Mode, by Owner) cond {
 			return c
 		}
 	}
-	for i := range n {
-		cl := l.obj.Client(i)
+	for cl := range visit(l.obj, n, sampleOf(l.obj, n)) {
 		if cl.Wanted&excl != 0 {
 			c |= wantX
 		}

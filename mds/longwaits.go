@@ -18,6 +18,7 @@ const (
 // LongWaits is the part of Why that has waited longest, for tools that ask again and again. Why
 // explains every wait, which costs too much with hundreds of clients.
 func (r *Rank) LongWaits() []Wait {
+	defer r.explain.Remember()()
 	out := []Wait{}
 	if on := r.Resolving(); len(on) > 0 {
 		out = append(out, r.waitOfStart(on))

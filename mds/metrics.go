@@ -26,6 +26,7 @@ type SlowOp request.SlowOp
 // application keeps that, for as long as it likes (`capstan locks` and `why` show the wait).
 func (r *Rank) FindSlow(now, limit int64) (list []SlowOp) {
 	r.Clock(now)
+	defer r.explain.Remember()()
 	blockers := func(q *request.Request) string {
 		var texts []string
 		for _, on := range r.waitOf(q).On {

@@ -1,8 +1,12 @@
 package mds
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -114,9 +118,121 @@ func TestFailoverGrowsLinearly(t *testing.T) {
 				c.post(0, &wire.Renew{})
 			}
 			s.drain()
-			if s.evicted(0); !s.r.env.Active() {
+			s.evicted(0)
+			if !s.r.env.Active() {
 				t.Fatalf("the rank is in %v", s.r.State())
 			}
 		}
 	})
+}
+
+// openAll has the clients open a file at once.
+func (s *site) openAll(clients []*client, name string, want caps.Bits) wire.Ino {
+	s.all(clients, func(int) wire.Request {
+		return wire.Request{Op: wire.OpCreate, Ino: root, Name: name, Mode: 0o644, Want: want}
+	})
+	return s.r.cache.Inode(root).Dir().Lookup(name).Ino()
+}
+
+// update sends an update that keeps the caps which the client has been shown.
+func (c *client) update(ino wire.Ino, u wire.CapUpdate) {
+	shown := c.caps[ino]
+	u.Ino, u.CapID, u.Seq, u.Retained = ino, shown.ID, shown.Seq, shown.Pending
+	if u.Dirty != 0 {
+		c.tid++
+		u.FlushTid = c.tid
+	}
+	c.post(0, &u)
+}
+
+// wantAll has all clients want the given caps of a file in their answers to revokes.
+func (s *site) wantAll(ino wire.Ino, want func(i int) (caps.Bits, *caps.Region)) {
+	for i, c := range s.clients {
+		c.amend = func(u *wire.CapUpdate) {
+			if u.Ino == ino {
+				u.Wanted, u.Claim = want(i)
+			}
+		}
+	}
+}
+
+func TestCheckpointGrowsLinearly(t *testing.T) {
+	const partBytes = 1 << 20
+	growsLinearly(t, func(s *site) func() {
+		ino := s.clients[0].create(root, "checkpoint")
+		// The opens wait while all clients give up what a lookup has brought.
+		s.all(s.clients, func(int) wire.Request { return wire.Request{Op: wire.OpLookup, Ino: root, Name: "checkpoint"} })
+		part := func(i int) *caps.Region {
+			return &caps.Region{Ranges: []caps.Range{{Off: uint64(i) * partBytes, End: uint64(i)*partBytes + 1}}}
+		}
+		return func() {
+			s.wantAll(ino, func(int) (caps.Bits, *caps.Region) { return wW | wR, nil })
+			s.all(s.clients, func(int) wire.Request { return wire.Request{Op: wire.OpOpen, Ino: ino, Want: wW | wR} })
+			s.wantAll(ino, func(i int) (caps.Bits, *caps.Region) { return wW | wR, part(i) })
+			for i, c := range s.clients {
+				c.update(ino, wire.CapUpdate{Wanted: wW | wR, Claim: part(i), WantMax: uint64(i+1) * partBytes})
+			}
+			s.drain()
+			for i, c := range s.clients {
+				if shown := c.caps[ino]; !shown.Pending.Has(caps.FileWr) || !shown.Region.Contains(part(i)) {
+					t.Fatalf("client %d has %+v", i, shown)
+				}
+			}
+			s.wantAll(ino, func(int) (caps.Bits, *caps.Region) { return 0, nil })
+			for i, c := range s.clients {
+				c.update(ino, wire.CapUpdate{Dirty: caps.FileWr, Set: wire.SetSize, TruncSeq: s.r.cache.Inode(ino).Rec.TruncSeq,
+					Attr: wire.SetAttr{Size: uint64(i+1) * partBytes}})
+			}
+			s.drain()
+			if size := s.clients[0].stat(ino).Size; size != uint64(len(s.clients))*partBytes {
+				t.Errorf("the file has %d bytes", size)
+			}
+			s.evicted(0)
+		}
+	})
+}
+
+func TestCreatingOneFileGrowsLinearly(t *testing.T) {
+	growsLinearly(t, func(s *site) func() {
+		return func() {
+			for _, c := range s.clients {
+				c.amend = func(u *wire.CapUpdate) { u.Wanted = wW }
+			}
+			s.openAll(s.clients, "checkpoint", wW)
+			s.evicted(0)
+		}
+	})
+}
+
+// Half of the clients have lost power with caps on a file, which the other half want to change.
+func TestDescribingWaitsGrowsLinearly(t *testing.T) {
+	for name, request := range map[string]wire.Request{
+		"open":  {Op: wire.OpOpen, Want: wW},
+		"chmod": {Op: wire.OpSetattr, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			growsLinearly(t, func(s *site) func() {
+				dead, waiting := s.clients[:len(s.clients)/2], s.clients[len(s.clients)/2:]
+				request.Ino = s.openAll(dead, "input", wR)
+				for _, c := range dead {
+					c.passive = true
+				}
+				for _, c := range waiting {
+					own := request
+					c.ask(&own)
+				}
+				s.drain()
+				return func() {
+					s.r.env.BeginStep()
+					s.r.FindSlow(s.now+5e9, 1e9)
+					s.r.LongWaits()
+					first := s.r.Why()[0]
+					s.work += s.r.env.StepWork()
+					if want := fmt.Sprintf("other clients (%d)", len(dead)-waits.MaxNamed); !slices.Contains(first.For, want) {
+						t.Errorf("the first request waits for %q", first.For)
+					}
+				}
+			})
+		})
+	}
 }

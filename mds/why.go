@@ -87,6 +87,7 @@ const requestsShown = 2000
 
 // waits leaves out requests and cap revokes that do not concern the given inode, unless that is 0.
 func (r *Rank) waits(asks int, of wire.Ino) []Wait {
+	defer r.explain.Remember()()
 	out := []Wait{}
 	if on := r.Resolving(); len(on) > 0 {
 		out = append(out, r.waitOfStart(on))

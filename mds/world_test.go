@@ -82,6 +82,8 @@ type client struct {
 	user    *user // whose session with one of several ranks it is
 
 	id *wire.Identity
+
+	amend func(*wire.CapUpdate) // completes each answer to a revoke; may be nil
 }
 
 type hint struct {
@@ -449,7 +451,11 @@ func (c *client) receive(tid uint64, m wire.Message) {
 		}
 		c.caps[m.Stat.Ino] = m.Stat.Cap
 		if m.Op == wire.CapRevoke && !c.passive && c.keeps != m.Stat.Ino {
-			c.post(0, &wire.CapUpdate{Ino: m.Stat.Ino, CapID: m.Stat.Cap.ID, Seq: m.Stat.Cap.Seq, Mseq: m.Stat.Cap.Mseq, Retained: m.Stat.Cap.Pending})
+			u := &wire.CapUpdate{Ino: m.Stat.Ino, CapID: m.Stat.Cap.ID, Seq: m.Stat.Cap.Seq, Mseq: m.Stat.Cap.Mseq, Retained: m.Stat.Cap.Pending}
+			if c.amend != nil {
+				c.amend(u)
+			}
+			c.post(0, u)
 		}
 	case *wire.LeaseRevoke:
 		delete(c.leases, fmt.Sprintf("%v/%s", m.Dir, m.Name))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
@@ -84,6 +85,8 @@ type Cache struct {
 
 	budget
 	recovering
+
+	sample []locker.ClientCaps // see Inode.SampleClients
 }
 
 // New returns a cache with only the base directory's inode, which is not stored.

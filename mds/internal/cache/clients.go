@@ -115,21 +115,55 @@ func (in *Inode) Bounds() (issued, wanted caps.Bits) {
 // Replicas is empty: the state that ranks share of a directory has its own locks.
 func (in *Inode) Replicas() []wire.Rank { return nil }
 
-// Client returns cap i. While appenders take turns, only the loner's wanted bits count,
-// because MIX is of no use to an appender (T6).
+// Client returns cap i.
 func (in *Inode) Client(i int) locker.ClientCaps {
 	if i == in.Caps.Len() {
 		return locker.ClientCaps{Client: DormantClient, Issued: in.unrecordedCaps()}
 	}
+	in.cache.env.Work(min(1, i/uncountedCaps))
 	rec := in.Caps.All()[i]
+	return in.clientCaps(rec, rec.Wanted != 0 && in.Caps.LonerOf() != rec.Client && in.takenInTurns())
+}
+
+// uncountedCaps of an inode are part of the work of any request.
+const uncountedCaps = 8
+
+func (in *Inode) takenInTurns() bool { return in.IsReg() && in.Caps.Turns() }
+
+// clientCaps shows a cap to the locks. While appenders take turns, only the loner's wanted bits count,
+// because MIX is of no use to an appender (T6).
+func (in *Inode) clientCaps(rec *caps.Record, awaitsTurn bool) locker.ClientCaps {
 	cc := locker.ClientCaps{Client: rec.Client, Issued: rec.Issued}
-	if !rec.Stale || in.Caps.LeftAlone(rec) {
+	if !awaitsTurn && (!rec.Stale || in.Caps.LeftAlone(rec)) {
 		cc.Wanted = rec.Wanted
-		if in.Caps.LonerOf() != rec.Client && in.IsReg() && in.Caps.Turns() {
-			cc.Wanted = 0
-		}
 	}
 	return cc
+}
+
+// SampleClients spares the lock engine a visit to each cap. The list is valid until the next call.
+func (in *Inode) SampleClients() []locker.ClientCaps {
+	list, loner, turns := in.cache.sample[:0], in.Caps.Get(in.Loner()), in.takenInTurns()
+	if loner != nil {
+		list = append(list, in.clientCaps(loner, false))
+	}
+	for _, rec := range in.Caps.Sample() {
+		if rec != loner {
+			list = append(list, in.clientCaps(rec, turns))
+		}
+	}
+	if unrecorded := in.unrecordedCaps(); unrecorded != 0 {
+		list = append(list, locker.ClientCaps{Client: DormantClient, Issued: unrecorded})
+	}
+	in.cache.sample = list
+	return list
+}
+
+// IssuedTo returns what a client may hold.
+func (in *Inode) IssuedTo(client uint64) caps.Bits {
+	if rec := in.Caps.Get(client); rec != nil {
+		return rec.Issued
+	}
+	return 0
 }
 
 var lonerTimes = caps.LonerTimes{Linger: 1e9, Quantum: 10e6}
@@ -168,6 +202,9 @@ func (dn *Dentry) Client(i int) locker.ClientCaps {
 	}
 	return locker.ClientCaps{Client: l.Holder.ID(), Issued: locker.Lease}
 }
+
+// Bounds implements locker.Bounded. No client wants a lease.
+func (dn *Dentry) Bounds() (issued, wanted caps.Bits) { return locker.Lease, 0 }
 
 func (dn *Dentry) Locks() []locker.Lock { return dn.Lock[:] }
 func (dn *Dentry) Clients() int         { return len(dn.leases) }

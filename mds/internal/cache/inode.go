@@ -56,7 +56,6 @@ type Inode struct {
 type File struct {
 	RangePos   journal.Pos // of the entry with the latest write range; 0: the create, which may reply early
 	Appends    AppendRun
-	Opens      []WaitingOpen
 	LonerAt    int64 // when time alone changes the ideal loner; 0: never
 	NextHoldAt int64 // no stat holds its attributes before then
 	Probing    bool  // the size is being recovered (R1)
@@ -64,19 +63,14 @@ type File struct {
 	Locks      *filelock.Table
 	LockIndex  int // in the rank's list of files with locks
 
-	remotes []*Dentry // the cached remote dentries that point to the inode
+	opens   *openQueue // nil unless an open waits
+	remotes []*Dentry  // the cached remote dentries that point to the inode
 }
 
 // AppendRun is the latest run of journal entries of a file that only flush appends.
 type AppendRun struct {
 	Before journal.Pos // the file's stamp before the first
 	Last   journal.Pos // of the last; the run has ended if the stamp is another
-}
-
-// WaitingOpen is an open that waits for caps.
-type WaitingOpen struct {
-	Client uint64
-	Wake   func()
 }
 
 func (in *Inode) Ino() wire.Ino  { return in.Rec.Ino }
@@ -145,7 +139,7 @@ func (in *Inode) Held() bool {
 
 // Busy reports whether a truncation, a size probe or an open is in progress.
 func (in *Inode) Busy() bool {
-	return in.Rec.CutFrom != 0 || in.file != nil && (in.file.Probing || len(in.file.Opens) > 0)
+	return in.Rec.CutFrom != 0 || in.file != nil && (in.file.Probing || in.HasOpens())
 }
 
 // Attr returns the latest attributes. The caller decides which a client may trust.

@@ -285,11 +285,7 @@ func (p *Participant) Locks(in *cache.Inode) []*locker.Lock {
 // Blockers says what the rank's part of a cut waits for.
 func (p *Participant) Blockers() (list []waits.Blocker) {
 	if in := p.awaited; in != nil {
-		for _, rec := range in.Caps.All() {
-			if rec.Revoking() {
-				list = append(list, p.Caps.Revokes.Blocker(rec.Client, in, nil))
-			}
-		}
+		list = p.Caps.Revokes.Owing(in, 0)
 	}
 	if len(list) == 0 {
 		return waits.Rank(0, "to take a snapshot")

@@ -5,6 +5,7 @@ package diag
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,45 @@ type Explainer struct {
 	// They return nil for any other.
 	Waits   []func(*request.Request) []waits.Blocker
 	Holders []func(o locker.Owner, how string) []waits.Blocker
+
+	remembered map[*locker.Lock]*lockUsers // nil unless Remember is in force
+}
+
+// Remember has each lock examined only once for all its waiters, until forget is called. The rank must
+// not take a step meanwhile.
+func (x *Explainer) Remember() (forget func()) {
+	x.remembered = map[*locker.Lock]*lockUsers{}
+	return func() { x.remembered = nil }
+}
+
+// lockUsers is what all waiters of a lock have in common.
+type lockUsers struct {
+	clients       []waits.Blocker // that must return caps or leases
+	owners, queue []locker.Owner
+}
+
+func (x *Explainer) usersOf(l *locker.Lock) *lockUsers {
+	if users := x.remembered[l]; users != nil {
+		return users
+	}
+	obj := l.Object()
+	in, _ := obj.(*cache.Inode)
+	dn, _ := obj.(*cache.Dentry)
+	var owing []uint64
+	for i := range obj.Clients() {
+		if c := obj.Client(i); c.Issued&l.Type().Mask()&^locker.AllowedAtGoal(obj, c.Client) != 0 {
+			owing = append(owing, c.Client)
+		}
+	}
+	users := &lockUsers{owners: l.Owners(), queue: l.Queue()}
+	users.clients = waits.Name(len(owing), "clients", func(i int) waits.Blocker {
+		return x.Caps.Revokes.Blocker(owing[i], cmp.Or(in, replica.InodeOf(obj)), dn)
+	})
+	x.Env.Work(len(users.owners) + len(users.queue))
+	if x.remembered != nil {
+		x.remembered[l] = users
+	}
+	return users
 }
 
 // Request names the blockers of a parked request: at least one.
@@ -72,26 +112,24 @@ const maxQueueShown = 8
 // Lock names the clients, replicas and holders that a lock waits for. Without any, it names the
 // first requests ahead of q, which may be nil.
 func (x *Explainer) Lock(l *locker.Lock, q *request.Request) (list []waits.Blocker) {
-	obj := l.Object()
-	in, _ := obj.(*cache.Inode)
-	dn, _ := obj.(*cache.Dentry)
-	for i := range obj.Clients() {
-		if c := obj.Client(i); c.Issued&l.Type().Mask()&^locker.AllowedAtGoal(obj, c.Client) != 0 {
-			list = append(list, x.Caps.Revokes.Blocker(c.Client, cmp.Or(in, replica.InodeOf(obj)), dn))
-		}
-	}
+	users := x.usersOf(l)
+	list = slices.Clone(users.clients)
 	for _, rank := range l.Gathering() {
 		list = append(list, waits.Rank(wire.Rank(rank), "to acknowledge %v", l)...)
 	}
 	if l.Recovering() {
 		list = append(list, waits.Blocker{Kind: "recovery", Text: "the size, which is being read from the objects"})
 	}
-	for _, o := range l.Owners() {
+	for i, o := range users.owners {
+		if i == waits.MaxNamed {
+			list = append(list, waits.More(len(users.owners)-i, "holders"))
+			break
+		}
 		if q == nil || o != q.Locks.Owner {
 			list = append(list, x.owner(o, "holds it")...)
 		}
 	}
-	if queue := l.Queue(); q != nil && len(list) == 0 {
+	if queue := users.queue; q != nil && len(list) == 0 {
 		for ; len(queue) > 0 && queue[0] != q.Locks.Owner && len(list) < maxQueueShown; queue = queue[1:] {
 			list = append(list, x.owner(queue[0], "is before it in the queue")...)
 		}
@@ -123,12 +161,7 @@ func (x *Explainer) owner(o locker.Owner, how string) []waits.Blocker {
 
 // Inode names the clients, except one, that owe caps of in; or else the blockers of its locks.
 func (x *Explainer) Inode(in *cache.Inode, except uint64) (list []waits.Blocker) {
-	for _, c := range in.Caps.All() {
-		if c.Client != except && c.Revoking() {
-			list = append(list, x.Caps.Revokes.Blocker(c.Client, in, nil))
-		}
-	}
-	if len(list) == 0 {
+	if list = x.Caps.Revokes.Owing(in, except); len(list) == 0 {
 		for i := range in.Lock {
 			list = append(list, x.Lock(&in.Lock[i], nil)...)
 		}

@@ -1,8 +1,11 @@
 package issuer
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
@@ -16,6 +19,7 @@ func (r *Revokes) Blocker(client uint64, in *cache.Inode, dn *cache.Dentry) wait
 			client, in = rec.Client, in.Parent()
 		}
 	}
+	r.Env.Work(1)
 	s, what := r.Sessions.Find(client), "its answer"
 	b := waits.Blocker{Kind: "client", Client: fmt.Sprintf("%x", client)}
 	var of Revoke
@@ -34,12 +38,51 @@ func (r *Revokes) Blocker(client uint64, in *cache.Inode, dn *cache.Dentry) wait
 	} else if in != nil && (of.Cap == nil || !of.Cap.Revoking()) {
 		return b
 	}
-	for stage, v := range r.Pending {
-		if v.Session == s && (in == nil && dn == nil || v.Cap == of.Cap && v.Lease == of.Lease) {
-			b = r.Describe(stage, v)
-		}
+	if in == nil && dn == nil {
+		of.Session = s
+	}
+	if found, ok := r.find(of); ok {
+		return r.Describe(found.stage, found.Revoke)
 	}
 	return b
+}
+
+type stagedRevoke struct {
+	Revoke
+	stage Stage
+}
+
+// find returns the pending revoke of the one cap, lease or session that key has. The index is made on
+// demand, since a revoke that is answered in time is never looked for.
+func (r *Revokes) find(key Revoke) (stagedRevoke, bool) {
+	if found, ok := r.index[key]; r.index == nil || ok && !r.pending(found.Revoke) {
+		r.index = map[Revoke]stagedRevoke{}
+		for stage, v := range r.Pending {
+			r.Env.Work(1)
+			r.index[Revoke{Cap: v.Cap, Lease: v.Lease}] = stagedRevoke{v, stage}
+			r.index[Revoke{Session: v.Session}] = stagedRevoke{v, stage}
+		}
+	}
+	found, ok := r.index[key]
+	return found, ok
+}
+
+// Owing names the clients, except one, that owe caps of in.
+func (r *Revokes) Owing(in *cache.Inode, except uint64) []waits.Blocker {
+	var first []*caps.Record
+	owing := 0
+	for group := range in.Caps.Groups() {
+		if group[0].Revoking() {
+			owing += len(group)
+			first = append(first, group[:min(len(group), waits.MaxNamed+1)]...)
+		}
+	}
+	if own := in.Caps.Get(except); own != nil && own.Revoking() {
+		owing--
+		first = slices.DeleteFunc(first, func(rec *caps.Record) bool { return rec == own })
+	}
+	slices.SortFunc(first, func(a, b *caps.Record) int { return cmp.Compare(a.Client, b.Client) })
+	return waits.Name(owing, "clients", func(i int) waits.Blocker { return r.Blocker(first[i].Client, in, nil) })
 }
 
 // Describe says what a revoke waits for, since when and until when.

@@ -144,6 +144,9 @@ func Issuable(in *cache.Inode) caps.Bits {
 
 // Refresh has an object's lock states and grants evaluated again when the locks settle.
 func (d *Deps) Refresh(o locker.Object) {
+	if in, ok := o.(*cache.Inode); ok {
+		in.DisturbOpens()
+	}
 	d.Engine.Changed(o)
 	d.Engine.Reissue(o)
 }
@@ -168,14 +171,29 @@ func (c *Caps) Activate() {
 
 // allowed returns what the client of rec may hold.
 func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
+	return c.restrict(in, rec, locker.Allowed(in, rec.Client)&^c.denied(in, rec))
+}
+
+// denied returns what a client may not hold for reasons that other clients with equal caps do not share.
+// deniedToSome must cover it.
+func (c *Caps) denied(in *cache.Inode, rec *caps.Record) caps.Bits {
+	b := c.Regions.forbidden(in, rec) | c.barredCaps(in, rec) | c.inlineDenies(in, rec.Client)
+	if in.IsDir() && c.FragStats.Distributed(in) {
+		b |= (caps.FileShared | caps.LinkShared) &^ c.FragStats.Allowed(in, rec.Client)
+	}
+	return b
+}
+
+// restrict returns the part of b that the state of in allows to a cap like rec.
+func (c *Caps) restrict(in *cache.Inode, rec *caps.Record, b caps.Bits) caps.Bits {
 	if c.Subtrees.FrozenBy(in) != nil {
 		return caps.Pin
 	}
-	b := locker.Allowed(in, rec.Client) &^ c.Regions.forbidden(in, rec) &^ c.Cover.Forbidden(in, rec) &^ c.barredCaps(in, rec)
+	b &^= c.Cover.Forbidden(in, rec)
 	if c.Env.Damage.Has(in.Ino(), damage.Data) { // after a failover no lock guards its truncation
 		b &^= caps.FileMask
 	}
-	if b &^= c.inlineForbids(in, rec.Client, b); !b.Has(caps.FileWr) {
+	if b &^= inlineForbids(in, b); !b.Has(caps.FileWr) {
 		b &^= caps.FileAppend | caps.FileLazy // reads are never lazy
 	}
 	if b.Has(caps.FileWr) {
@@ -191,9 +209,6 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 		// A kernel cannot drop a name while its own update waits in the directory, and during the
 		// freeze all updates wait.
 		b &^= caps.FileShared | caps.FileExcl
-	}
-	if in.IsDir() && c.FragStats.Distributed(in) {
-		b &^= (caps.FileShared | caps.LinkShared) &^ c.FragStats.Allowed(in, rec.Client)
 	}
 	if in.Rec.Guessed() { // an open must ask the rank, which refuses it
 		b &^= (caps.FileRd | caps.FileWr) &^ rec.Wanted
@@ -237,14 +252,14 @@ func (c *Caps) withheld(in *cache.Inode, rec *caps.Record) caps.Bits {
 
 // Reissue revokes the caps on in that are not allowed, and grants those that are allowed and wanted.
 func (c *Caps) Reissue(in *cache.Inode) {
-	c.Regions.plan(in)
+	moved := c.Regions.plan(in)
 	c.moveIfWanted(in)
 	keep := c.allowedToAll(in)
 	if issued, sought := in.Caps.Bounds(); sought != 0 || !keep.Has(issued) {
-		c.Env.Work(in.Caps.Len() / 8) // most are passed over
-		for _, rec := range in.Caps.All() {
-			// A client learns of a new cap from a reply.
-			if rec.IssueSeq == 0 && rec.Issued == 0 || rec.Sought() == 0 && keep.Has(rec.Pending) {
+		affected := c.affected(in, moved)
+		c.Env.Work(len(affected) / 8)
+		for _, rec := range affected {
+			if unshown(rec) || rec.Sought() == 0 && keep.Has(rec.Pending) {
 				continue
 			}
 			// During reconnect the lock states are not known.
@@ -253,7 +268,7 @@ func (c *Caps) Reissue(in *cache.Inode) {
 			}
 		}
 	}
-	wakeOpens(in)
+	c.wakeOpens(in)
 }
 
 // allowedToAll returns caps that allowed and desired leave to every client of a shared directory.
@@ -277,7 +292,7 @@ func (c *Caps) reissue(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
 	if (may &^ before).Has(caps.FileWr) && (revoking || before&^allowed != 0 || !c.ensureRange(s, in, rec)) {
 		may &^= rangeCaps
 	}
-	if rec == c.replying || in.Frozen || isOpening(in, rec.Client) {
+	if rec == c.replying || in.Frozen || rec.Opening {
 		may &= before // a reply will carry the rest
 	}
 	c.tell(s, in, rec, may&^(c.withheld(in, rec)&^before))
@@ -285,9 +300,10 @@ func (c *Caps) reissue(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
 
 // tell sends the grant or revoke that leads to may.
 func (c *Caps) tell(s *sessions.Session, in *cache.Inode, rec *caps.Record, may caps.Bits) {
-	before, revoking := rec.Pending, rec.Revoking()
+	before, issued, revoking := rec.Pending, rec.Issued, rec.Revoking()
 	switch rec.Tell(may|caps.Pin, c.Env.Now) {
 	case caps.Grant:
+		c.Regions.granted(rec, issued)
 		in.NoteCap(rec)
 		c.Send(s, in, rec, wire.CapGrantOp, rec.Pending&^before)
 		c.served(in, rec)
@@ -346,6 +362,7 @@ func (c *Caps) Check() {
 		n += in.Caps.Len()
 		err := in.Caps.Check()
 		must.Holdf(err == nil, "%v: %v", in, err)
+		c.Regions.check(in)
 		for _, rec := range in.Caps.All() {
 			must.Holdf(rec.Issued == 0 || rec.Pending.Has(caps.Pin), "%v: %v has no p", in, rec)
 			must.Holdf(in.Caps.Covers(rec), "%v: the ledger has missed a change of %v", in, rec)

@@ -29,14 +29,23 @@ const readCaps = caps.FileRd | caps.FileCache
 func readsInline(s *sessions.Session) bool { return s != nil && s.Features&wire.ClientInline != 0 }
 
 // inlineForbids returns the part of allowed that nobody may have on an inline file (I2).
-func (c *Caps) inlineForbids(in *cache.Inode, client uint64, allowed caps.Bits) caps.Bits {
+func inlineForbids(in *cache.Inode, allowed caps.Bits) caps.Bits {
+	switch {
+	case in.Rec.Inline() == nil:
+		return 0
+	case !allowed.Has(caps.FileCache):
+		return writeCaps | caps.FileRd
+	}
+	return writeCaps
+}
+
+// inlineDenies returns what a client may not have on an inline file, whatever the locks allow.
+func (c *Caps) inlineDenies(in *cache.Inode, client uint64) caps.Bits {
 	switch {
 	case in.Rec.Inline() == nil:
 		return 0
 	case !readsInline(c.Sessions.Get(client)):
 		return writeCaps | readCaps
-	case !allowed.Has(caps.FileCache):
-		return writeCaps | caps.FileRd
 	}
 	return writeCaps
 }
@@ -57,7 +66,7 @@ func (c *Caps) moveIfWanted(in *cache.Inode) {
 		return
 	}
 	if slices.ContainsFunc(in.Caps.All(), func(rec *caps.Record) bool {
-		return !rec.Stale && rec.Wanted&c.inlineForbids(in, rec.Client, caps.All)&(caps.FileWr|caps.FileRd) != 0
+		return !rec.Stale && rec.Wanted&c.inlineDenies(in, rec.Client)&(caps.FileWr|caps.FileRd) != 0
 	}) {
 		c.MoveInline(in, nil)
 	}

@@ -1,8 +1,6 @@
 package issuer
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
@@ -69,7 +67,9 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 	if rec.Revoking() || rec.Stale || in.Frozen {
 		gain = 0
 	}
+	before := rec.Issued
 	rec.Show(gain)
+	c.Regions.granted(rec, before)
 	c.Trace.Reply(s, rec)
 	in.NoteCap(rec)
 	c.served(in, rec)
@@ -265,28 +265,8 @@ func (c *Caps) MayOpen(in *cache.Inode, s *sessions.Session, wanted, need caps.B
 	return rec.Pending.Has(need) || !rec.Revoking() && !rec.Stale && c.allowed(in, rec).Has(need)
 }
 
-// AwaitOpen calls wake when the result of MayOpen may have changed.
-func (c *Caps) AwaitOpen(in *cache.Inode, s *sessions.Session, wake func()) {
-	f := in.EnsureFile()
-	f.Opens = append(f.Opens, cache.WaitingOpen{Client: s.ID(), Wake: wake})
-}
-
-func opens(in *cache.Inode) []cache.WaitingOpen {
-	if in.File() == nil {
-		return nil
-	}
-	return in.File().Opens
-}
-
-func isOpening(in *cache.Inode, client uint64) bool {
-	return slices.ContainsFunc(opens(in), func(w cache.WaitingOpen) bool { return w.Client == client })
-}
-
-func wakeOpens(in *cache.Inode) {
-	if list := opens(in); list != nil {
-		in.File().Opens = nil
-		for _, w := range list {
-			w.Wake()
-		}
-	}
+// AwaitOpen calls wake when the result of MayOpen for these caps may have changed. Without any caps, each
+// Reissue does so.
+func (c *Caps) AwaitOpen(in *cache.Inode, s *sessions.Session, need caps.Bits, wake func()) {
+	in.AwaitOpen(cache.WaitingOpen{Client: s.ID(), Need: need & Issuable(in), Wake: wake})
 }

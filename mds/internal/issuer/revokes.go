@@ -58,6 +58,7 @@ type Revokes struct {
 	caps    *Caps
 	stages  [Overdue + 1][]Revoke // the first two by time
 	blocked map[*caps.Record]blockedFlush
+	index   map[Revoke]stagedRevoke // see find; nil after a change of the stages
 }
 
 type blockedFlush struct {
@@ -69,6 +70,7 @@ type blockedFlush struct {
 
 func (r *Revokes) add(s Stage, v Revoke) {
 	v.renewed = 0
+	r.index = nil
 	r.stages[s] = append(r.stages[s], v)
 	r.checkAt(r.due(s, v))
 }
@@ -102,6 +104,7 @@ func (r *Revokes) skipToOverdue(s *sessions.Session) {
 
 func (r *Revokes) answer(rec *caps.Record, seq uint32, retained caps.Bits) {
 	rec.Answer(seq, retained)
+	r.caps.Regions.returned(rec)
 	if !rec.Revoking() {
 		delete(r.blocked, rec)
 	}
@@ -150,6 +153,7 @@ func (r *Revokes) due(s Stage, v Revoke) int64 {
 }
 
 func (r *Revokes) tick() {
+	r.index = nil
 	r.escalate(Sent, r.repeat)
 	r.pauseBlocked()
 	r.escalate(Repeated, r.expire)

@@ -92,6 +92,7 @@ func (c *Caps) resend(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
 // seize takes bits back without an answer.
 func (c *Caps) seize(s *sessions.Session, rec *caps.Record, bits caps.Bits) {
 	rec.Seize(bits)
+	c.Regions.returned(rec)
 	c.Trace.Seize(s, rec)
 }
 
@@ -114,6 +115,7 @@ func (c *Caps) Fence(s *sessions.Session) {
 		c.seize(s, rec, sessions.FencedCaps)
 		rec.Wanted = 0
 		in.Caps.Note(rec)
+		c.Regions.claim(rec, nil)
 		if rec.Issued&^caps.Pin == 0 {
 			c.drop(in, s, rec, c.TrimRanges)
 		} else {

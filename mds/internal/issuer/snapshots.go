@@ -39,7 +39,7 @@ func (c *Caps) barredCaps(in *cache.Inode, rec *caps.Record) caps.Bits {
 		return 0
 	}
 	s := c.Sessions.Get(rec.Client)
-	if !c.Barred(s, in) {
+	if !c.Barred(s, in) || c.Subtrees.FrozenBy(in) != nil {
 		return 0
 	}
 	if in.IsReg() && s.State() == sessions.Open && !slices.ContainsFunc(c.barred, func(w barredWriter) bool { return w.session == s }) {

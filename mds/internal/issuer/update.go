@@ -114,7 +114,8 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 	if rec.Issued != before {
 		c.Engine.Changed(in)
 	}
-	if rec.Wanted&^rec.Pending != 0 || len(opens(in)) > 0 || rec.Pending&c.Cover.Forbidden(in, rec) != 0 {
+	in.DisturbOpensOf(rec.Client)
+	if rec.Wanted&^rec.Pending != 0 || in.HasOpens() || rec.Pending&c.Cover.Forbidden(in, rec) != 0 {
 		c.Engine.Reissue(in)
 	}
 }
@@ -190,5 +191,6 @@ func (c *Caps) Forget(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 	c.Cache.RemoveCap(in, rec.Client)
 	delete(c.buffered, rec)
 	c.Regions.forget(in, rec)
-	wakeOpens(in) // some may have died with the session
+	in.DisturbOpensOf(rec.Client) // they may have died with the session
+	c.wakeOpens(in)
 }

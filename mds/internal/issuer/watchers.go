@@ -21,8 +21,8 @@ func (c *Caps) Watched(in *cache.Inode) bool { return c.Watchers != nil && c.Wat
 // writtenElsewhere returns wire.InodeStat.WrittenElsewhere. A client may cache it before it subscribes, but a
 // search among many caps is worth it only for a subscriber.
 func (c *Caps) writtenElsewhere(in *cache.Inode, s *sessions.Session) bool {
-	const fewCaps = 16
-	return (in.Caps.Len() <= fewCaps || c.Watched(in)) && slices.ContainsFunc(in.Caps.All(), func(rec *caps.Record) bool {
+	const searched = 16
+	return (in.Caps.Len() <= searched || c.Watched(in)) && slices.ContainsFunc(in.Caps.All(), func(rec *caps.Record) bool {
 		return rec.Client != s.ID() && (rec.Writer || rec.Wanted.Has(caps.FileWr))
 	})
 }

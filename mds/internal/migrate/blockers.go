@@ -88,9 +88,9 @@ func (x *export) blockers(users Users) (list []waits.Blocker) {
 	case x.phase != Draining:
 	case len(x.leased) > 0:
 		dn := x.leased[len(x.leased)-1]
-		for _, l := range dn.Leases() {
-			list = append(list, x.Caps.Revokes.Blocker(l.Holder.ID(), nil, dn))
-		}
+		list = waits.Name(len(dn.Leases()), "clients", func(i int) waits.Blocker {
+			return x.Caps.Revokes.Blocker(dn.Leases()[i].Holder.ID(), nil, dn)
+		})
 	case len(x.busy) > 0:
 		in := x.busy[len(x.busy)-1]
 		if list = users(in, 0); len(list) == 0 {

@@ -148,7 +148,7 @@ func (x *export) idle(in *cache.Inode) bool {
 			}
 		}
 	}
-	if f := in.File(); f != nil && len(f.Opens) > 0 {
+	if in.HasOpens() {
 		x.Caps.Refresh(in) // ends their wait, though no cap may ever come back
 	}
 	if !idle || in.IsStub() || in.Purging || in.Busy() {

@@ -64,7 +64,7 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 	if q.Replayed || s.Caps.MayOpen(q.In, q.Session, q.Want, neededBy(q)) { // a replay gets no caps
 		return errno.OK
 	}
-	s.Caps.AwaitOpen(q.In, q.Session, q.Waker())
+	s.Caps.AwaitOpen(q.In, q.Session, neededBy(q), q.Waker())
 	if q.In.Rec.Inline() != nil && q.Want.Has(caps.FileWr) {
 		return q.Park(request.WaitInline)
 	}

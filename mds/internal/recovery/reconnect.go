@@ -50,8 +50,8 @@ type window struct {
 
 // client is what a session has declared over its current transport.
 type client struct {
-	lookups  int // of declared inodes, in flight
-	attempt  int // counts lost transports
+	lookups  int  // of declared inodes, in flight
+	attempt  int  // counts lost transports
 	answered bool // over any transport
 	hasLocks bool
 	uncached map[wire.Ino][]wire.ReconnectCap // by directory: their inodes are yet to be read

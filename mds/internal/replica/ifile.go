@@ -189,6 +189,18 @@ func (o *original) Client(i int) locker.ClientCaps {
 	return locker.ClientCaps{Client: rec.Client, Issued: rec.Issued & caps.FileShared}
 }
 
+// SampleClients and IssuedTo spare the lock engine a visit to each cap. It asks only if there are many.
+func (o *original) SampleClients() (list []locker.ClientCaps) {
+	for _, rec := range InodeOf(o).Caps.Sample() {
+		list = append(list, locker.ClientCaps{Client: rec.Client, Issued: rec.Issued & caps.FileShared})
+	}
+	return list
+}
+
+func (o *original) IssuedTo(client uint64) caps.Bits {
+	return InodeOf(o).IssuedTo(client) & caps.FileShared
+}
+
 func (f *FragStats) traits(*original) locker.Traits {
 	if f.quiet() {
 		return locker.Boundary | locker.ReadOnly

@@ -356,7 +356,7 @@ const WaitSize = "the size of the file is being recovered"
 func (q *Request) awaitsSize() bool {
 	for i := range q.Locks.Len() {
 		if l := q.Locks.At(i); l.Recovering() {
-			q.p.Caps.AwaitOpen(l.Object().(*cache.Inode), q.Session, q.Waker())
+			q.p.Caps.AwaitOpen(l.Object().(*cache.Inode), q.Session, 0, q.Waker())
 			return true
 		}
 	}

@@ -35,7 +35,7 @@ func (q *Request) checkClaims() errno.Code {
 	}
 	for _, in := range [...]*cache.Inode{q.In, q.In2} {
 		if in != nil && in.Lock[cache.LockFile].Recovering() { // another writer may have died there
-			q.p.Caps.AwaitOpen(in, q.Session, q.Waker())
+			q.p.Caps.AwaitOpen(in, q.Session, 0, q.Waker())
 			return q.ParkLocked(WaitSize)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // Blocker is one thing that a wait waits for.
 type Blocker struct {
-	Kind       string `json:"kind"` // client, request, file-lock, rank, recovery, object, journal, monitors, silence
+	Kind       string `json:"kind"` // client, request, file-lock, rank, recovery, object, journal, monitors, silence, more
 	Text       string `json:"text"`
 	Client     string `json:"client,omitempty"`
 	Host       string `json:"host,omitempty"`
@@ -31,6 +31,26 @@ func Rank(n wire.Rank, format string, args ...any) []Blocker {
 // OSDs names object I/O for an inode.
 func OSDs(ino wire.Ino, format string, args ...any) []Blocker {
 	return []Blocker{{Kind: "object", Ino: ino.String(), Text: "the OSDs: " + fmt.Sprintf(format, args...)}}
+}
+
+// MaxNamed is how many blockers of one kind a wait names. When a rack fails, each of hundreds of
+// requests may wait for each of hundreds of clients.
+const MaxNamed = 7
+
+// More stands for n blockers that are not named. others is a plural noun, as in "clients".
+func More(n int, others string) Blocker {
+	return Blocker{Kind: "more", Text: fmt.Sprintf("other %s (%d)", others, n)}
+}
+
+// Name describes the first of n blockers, and says how many others there are.
+func Name(n int, others string, describe func(i int) Blocker) (list []Blocker) {
+	for i := range min(n, MaxNamed) {
+		list = append(list, describe(i))
+	}
+	if n > MaxNamed {
+		list = append(list, More(n-MaxNamed, others))
+	}
+	return list
 }
 
 // List holds the callbacks that wait for one event.
