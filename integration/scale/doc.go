@@ -12,8 +12,8 @@
 // # Running it
 //
 // Each row has a new cluster with one rank. `make scale-short` uses smaller sizes and runs three
-// rows at once, so its times mean little. It omits `flood`, `snapshots`, `search` and the rows
-// beyond the cache.
+// rows at once, so its times mean little. It omits `flood`, `snapshots`, `search`, `sessions`
+// and the rows beyond the cache.
 //
 //	make scale RUN='locks|xattrs'
 //	make scale RUN=beyond-cache BEYOND=50    # also 50 times the cache
@@ -60,6 +60,11 @@
 // bystander's cores, so the row repeats this with the bystander on another cluster, and with
 // real-time priority for the bystander and the rank, as if they had hosts of their own. That last
 // case is closest to a real cluster.
+//
+// The row `sessions` takes 200, 2000 and 10 000 sessions of the Go library through a job and a
+// failover, 1000 in each process. `SESSIONS=200,2000` chooses other sizes. It prints what each event
+// costs the rank, and fails if anybody is evicted, or if the work for each session more than doubles.
+// The journal of a shared file is not judged: each of its entries lists the ranges of all writers.
 //
 // To add a row, write a function that builds its subject at size `n` and calls `measure` for each
 // operation, and list it in `integration/scale/rows_test.go`.

@@ -1,6 +1,7 @@
 package scale
 
 import (
+	"log"
 	"os"
 	"strconv"
 	"testing"
@@ -8,7 +9,13 @@ import (
 	"github.com/capstan-fs/capstan/integration/leash"
 )
 
-func TestMain(m *testing.M) { leash.Main(m) }
+func TestMain(m *testing.M) {
+	if which := os.Getenv(rackVariable); which == "" {
+		leash.Main(m)
+	} else if err := runRack(which); err != nil {
+		log.Fatal(err)
+	}
+}
 
 // onRequest skips a test that make has not asked for.
 func onRequest(t *testing.T) {

@@ -57,6 +57,7 @@ func TestScale(t *testing.T) {
 			t.Run("flood", flood)
 			t.Run("snapshots", manySnapshots)
 			t.Run("search", search)
+			t.Run("sessions", sessions)
 		}
 	}
 	for i, r := range rows(number(t, "BEYOND", 10)) {
