@@ -80,14 +80,17 @@ func TestWindowStaysOpenWhileALargeSiteReturns(t *testing.T) {
 }
 
 func TestLoopingClientDoesNotHoldTheWindowOpen(t *testing.T) {
-	w := newWorld(t, 1)
-	c := w.client()
-	w.awaitReconnects()
-	for range 300 {
-		c.post(0, &wire.Reconnect{Instance: c.inst})
-		w.quiet()
-		w.step(Event{Kind: SessionGone, Session: c.key})
-		w.tick(40e6)
+	s := newSite(t, 101)
+	s.awaitReconnects()
+	for _, c := range s.clients[1:] {
+		c.reconnect()
 	}
-	w.evicted(1)
+	for range 400 { // 16 s
+		c := s.clients[0]
+		c.post(0, &wire.Reconnect{Instance: c.inst})
+		s.drain()
+		s.step(Event{Kind: SessionGone, Session: c.key})
+		s.tick(40e6)
+	}
+	s.evicted(1)
 }

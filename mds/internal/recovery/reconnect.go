@@ -15,15 +15,18 @@ import (
 // The window closes after this long without a reconnect, and lasts at most that long.
 const windowIdleNs, windowMaxNs = 3e9, 10e9
 
-// windowProgressNs is added to the second limit by each session's first answer. So the window stays
-// open while a large site returns at any useful rate, but a looping client cannot hold it open.
+// fewSessions fit into those limits.
+const fewSessions = 100
+
+// With more sessions, each one's first answer adds windowProgressNs to the second limit. So the window
+// stays open while a large site returns at any useful rate, but a looping client cannot hold it open.
 const windowProgressNs = 50e6
 
 // crowdNs returns what is added to both limits for n sessions. All clients connect at once, and the
 // rank hears of none before its handshake, which competes with all others.
 func crowdNs(n int) int64 {
-	const free, sessionNs = 100, 2e6
-	return int64(max(0, n-free)) * sessionNs
+	const sessionNs = 2e6
+	return int64(max(0, n-fewSessions)) * sessionNs
 }
 
 // windowMarkedNs replaces windowIdleNs if other clients are back and only wait for those that were
@@ -90,7 +93,7 @@ func (r *Recovery) reconnected(known bool) *wire.Reconnected {
 
 func (r *Recovery) noteAnswer(c *client) {
 	r.window.lastAnswer = r.Env.Now
-	if !c.answered {
+	if !c.answered && len(r.clients) > fewSessions {
 		c.answered = true
 		r.window.maxNs += windowProgressNs
 	}
