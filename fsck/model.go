@@ -89,6 +89,8 @@ type Model struct {
 
 	amendments   map[wire.Rank]*mds.EntryRecord
 	ownersBefore map[wire.Ino]wire.Rank // of the directories of running ranks
+
+	soundBytes map[wire.Ino]uint64 // of each file in data: the bytes of its objects that data leaves out
 }
 
 // dir is one directory's contents.
@@ -146,7 +148,7 @@ func New(p Params) *Model {
 	for _, o := range p.Others {
 		others[o.Rank] = &ledger{Other: o}
 	}
-	return &Model{p: p, others: others, dirs: map[wire.Ino]*dir{}, index: map[wire.Ino]indexLine{}, data: map[wire.Ino][]Block{}, touched: map[wire.Ino]bool{}, owing: map[wire.Ino]bool{}, lines: map[lineKey]*mds.MoveRecord{}, parts: map[partKey]*mds.PartRecord{},
+	return &Model{p: p, others: others, dirs: map[wire.Ino]*dir{}, index: map[wire.Ino]indexLine{}, data: map[wire.Ino][]Block{}, soundBytes: map[wire.Ino]uint64{}, touched: map[wire.Ino]bool{}, owing: map[wire.Ino]bool{}, lines: map[lineKey]*mds.MoveRecord{}, parts: map[partKey]*mds.PartRecord{},
 		commits: map[partKey][]wire.Rank{}, amendments: map[wire.Rank]*mds.EntryRecord{}, partial: partialRecords{}, setIndex: map[wire.Ino]*mds.IndexRecord{}}
 }
 

@@ -15,7 +15,7 @@ func (m *Model) checkOtherPools(h *name) (found bool) {
 	layout := mds.LayoutOf(in)
 	moving := mds.OtherPoolOf(in)
 	var foreign []Block
-	var ownBytes uint64
+	ownBytes := m.soundBytes[in.Ino]
 	for _, b := range m.data[in.Ino] {
 		switch b.Pool {
 		case layout.Pool:

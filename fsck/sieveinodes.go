@@ -16,6 +16,8 @@ type inodePass struct {
 	judged  bool // all facts but its data objects have come
 	isSound bool
 	counted int // data objects of it that the model does not need
+
+	countedBytes uint64 // in those objects
 }
 
 func (s *Sieve) siftInodes() error {
@@ -39,7 +41,7 @@ func (p *inodePass) take(key uint64, fact []byte) error {
 	if wire.Ino(key) != p.in.ino {
 		p.endInode()
 		p.in = inode{ino: wire.Ino(key), names: p.in.names[:0], facts: p.in.facts[:0]}
-		p.judged, p.counted = false, 0
+		p.judged, p.counted, p.countedBytes = false, 0, 0
 	}
 	if fact[0] == factTouched && p.in.touched || fact[0] == factOwing && p.in.owing {
 		return p.err
@@ -49,6 +51,7 @@ func (p *inodePass) take(key uint64, fact []byte) error {
 	}
 	if b := decodeBlock(fact); p.judge() && p.m.soundBlock(&p.in, b) {
 		p.counted++
+		p.countedBytes += b.Size
 	} else if p.charge(blockBytes) {
 		p.m.data[p.in.ino] = append(p.m.data[p.in.ino], b)
 	}
@@ -66,6 +69,9 @@ func (p *inodePass) judge() bool {
 func (p *inodePass) endInode() {
 	in, sum := &p.in, &p.m.folding.sum
 	sum.DataObjects += p.counted
+	if len(p.m.data[in.ino]) > 0 {
+		p.m.soundBytes[in.ino] = p.countedBytes
+	}
 	if !p.judge() || len(p.m.data[in.ino]) > 0 {
 		p.keep(in)
 		return

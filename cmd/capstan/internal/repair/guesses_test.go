@@ -365,17 +365,33 @@ func TestARevivedJournalListsTheTreeOfItsRank(t *testing.T) {
 	}
 }
 
+// addPool returns both data pools.
+func (m *mixedTree) addPool() []uint32 {
+	for _, words := range [][]string{{"pool", "create", "cold", "size=1", "pg_num=1"}, {"fs", "add-data-pool", "cold"}} {
+		_, err := connect.MonCommand(m.Context(), m.s.mon, words...)
+		m.must(err)
+	}
+	m.must(poll(m.Context(), func() bool { return len(m.s.mon.FSMap().DataPools()) == 2 }))
+	pools := m.s.mon.FSMap().DataPools()
+	m.p.AddedPools = pools[1:]
+	return pools
+}
+
+func TestARepairKeepsASoundFileInItsPool(t *testing.T) {
+	m := newMixedTree(t)
+	stale := wire.DataObject(m.addPool()[1], m.ino["/w/small"], 0)
+	m.whileStopped(func() {
+		m.do(stale, wire.ObjOp{Kind: wire.ObjWrite, Len: 5, Data: []byte("stale")})
+		m.repairOffline()
+	})
+	m.wantWhole("/w/small")
+}
+
 // The first snapshot reads the pool that the file has left, and the second the other. Both lose their PG.
 // No directory differs between the two.
 func TestAMovedFileIsMarkedInBothPools(t *testing.T) {
 	m := newMixedTree(t)
-	for _, words := range [][]string{{"pool", "create", "cold", "size=1", "pg_num=1"}, {"fs", "add-data-pool", "cold"}} {
-		_, err := connect.MonCommand(t.Context(), m.s.mon, words...)
-		m.must(err)
-	}
-	m.must(poll(t.Context(), func() bool { return len(m.s.mon.FSMap().DataPools()) == 2 }))
-	pools := m.s.mon.FSMap().DataPools()
-	m.p.AddedPools = pools[1:]
+	pools := m.addPool()
 	file := m.find("/w/sub/deep")
 	m.mkdir("/.snap/before")
 	testkit.Await(t, "the move", func() error {
