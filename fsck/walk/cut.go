@@ -3,9 +3,9 @@ package walk
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/mds"
@@ -31,42 +31,45 @@ func (byFile survivorsByFile) all() []*survivor {
 	return slices.Concat(slices.Collect(maps.Values(byFile))...)
 }
 
-// cutSurvivors repeats the missed truncations, and counts the objects. It changes nothing if the metadata may be
+// cutSurvivors repeats the missed truncations. It changes nothing if the metadata may be
 // older than the data, since a size may then be too small.
-func (l *live) cutSurvivors(ctx context.Context, prog Progress) (int, error) {
+func (l *live) cutSurvivors(ctx context.Context, prog Progress, rep *OnlineReport) error {
 	salvaged, err := markedLost(ctx, l.Objects, l.p)
 	if err != nil || len(salvaged) > 0 || l.losses.inPool(l.p.MetaPool) {
-		return 0, err
+		return err
 	}
 	found, err := l.listSurvivors(ctx, prog)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if found, err = l.tooLong(ctx, prog, found); err != nil {
-		return 0, err
+		return err
 	}
 	// Another repair may reopen the PG meanwhile. A write then shows in the sizes below, or changes the version.
 	if err := each(ctx, found.all(), l.readVersion); err != nil {
-		return 0, err
+		return err
 	}
 	if found, err = l.tooLong(ctx, prog, found); err != nil {
-		return 0, err
+		return err
 	}
 	var keep *wire.Keep // any snapshot may read what is cut off, also a deleted one through its clones
 	for _, row := range l.table.Rows() {
 		keep = keepAlso(keep, row)
 	}
-	var cut atomic.Int64
-	err = each(ctx, found.all(), func(ctx context.Context, s *survivor) error {
+	return each(ctx, found.all(), func(ctx context.Context, s *survivor) error {
 		err := l.change(ctx, mds.ObjectOp{Obj: s.object, Ops: s.cutSteps(), Keep: keep})
-		if err == nil {
-			cut.Add(1)
-		} else if !errors.Is(err, syscall.ERANGE) && !errors.Is(err, syscall.ENOENT) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		switch {
+		case err == nil:
+			rep.CutObjects++
+		case errors.Is(err, syscall.EIO): // its shards are lost, which must not keep the other objects closed
+			rep.Left = append(rep.Left, fmt.Sprintf("object %v has data past the end of its file, and cannot be read", s.object))
+		case !errors.Is(err, syscall.ERANGE) && !errors.Is(err, syscall.ENOENT):
 			return err
 		}
 		return nil
 	})
-	return int(cut.Load()), err
 }
 
 func (s *survivor) cutSteps() []wire.ObjOp {

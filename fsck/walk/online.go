@@ -67,7 +67,7 @@ func RepairOnline(ctx context.Context, o SnapshotObjects, p fsck.Params, opt Onl
 			return rep, err
 		}
 		if opt.Confirmed {
-			if rep.CutObjects, err = l.cutSurvivors(ctx, opt.Progress); err != nil {
+			if err := l.cutSurvivors(ctx, opt.Progress, rep); err != nil {
 				return rep, err
 			}
 		}
