@@ -194,3 +194,19 @@ func TestNoRemovalEntersABindMount(t *testing.T) {
 		sh(t, mnt, "test -e shared/kept")
 	}
 }
+
+func TestNoRestoreOrMirrorWritesIntoAnotherMount(t *testing.T) {
+	c := harness.Up(t)
+	mnt := c.Mount()
+	sh(t, mnt, `mkdir -p source/data project/data shared; echo old | tee source/data/f >project/data/f; echo new >shared/f
+		mkdir project/.snap/before; rm project/data/f`)
+	must(t, unix.Mount(mnt+"/shared", mnt+"/project/data", "", unix.MS_BIND, ""))
+	defer func() { must(t, unix.Unmount(mnt+"/project/data", 0)) }()
+	for _, command := range [][]string{
+		{"snap", "restore", mnt + "/project/.snap/before"},
+		{"mirror", "--overwrite", mnt + "/source", mnt + "/project"},
+	} {
+		refusesFor(t, c, "is mounted here", command...)
+		sh(t, mnt, "grep -qx new shared/f")
+	}
+}

@@ -59,6 +59,11 @@ func (c *copier) openOrMakeDir(d *dir) error {
 		d.past.base = nil
 	}
 	if old != nil && old.Kind() == unix.S_IFDIR {
+		// A restore or a mirror saves what it replaces in a snapshot, and that has nothing of another mount.
+		if c.DestinationDir != nil && old.MountedIn(d.parent.dst) {
+			old.Close()
+			return inDestination(errOtherMount)
+		}
 		d.dst = old
 		return nil
 	}
