@@ -215,6 +215,9 @@ func (s Spec) checkLine(set setting, earlier map[string]setting, all []setting) 
 		return fmt.Errorf("the value of %s contains %s=, which would not be set: give each setting a line of its own, and close "+
 			"each quote", set.name, name)
 	}
+	if ofAnyProgram.MatchString(set.name) && strings.Contains(set.value, " --") {
+		return fmt.Errorf("the value of %s contains a flag, which would have no effect: put flags into %s", set.name, Options)
+	}
 	for _, used := range reference.FindAllStringSubmatch(set.value, -1) {
 		if slices.Contains(known, used[1]) {
 			return fmt.Errorf("$%s is not expanded in this file: write its value", used[1])

@@ -54,6 +54,7 @@ func TestEveryLineMustHaveItsEffect(t *testing.T) {
 		"DIR=/s UNUSED=9d\nUNUSED=1d":                   "the value of DIR contains UNUSED=",
 		"CAPSTAN_OPTS=--exclude aUNUSED=9d":             "the value of CAPSTAN_OPTS contains UNUSED=",
 		"TMPDIR=\"/tmp\nCAPSTAN_OPTS=\"-a\"":            "the value of TMPDIR contains CAPSTAN_OPTS=",
+		"TZ=UTC --exclude a":                            "the value of TZ contains a flag",
 		"DIR=/s\nCAPSTAN_OPTS=--exclude it's":           "CAPSTAN_OPTS: a quote is never closed",
 		"# old \\\nCAPSTAN_OPTS=--exclude a":            "line 1: systemd may take the next line",
 		"CAPSTAN_OPTS=\"--exclude a\" #mine":            "line 1: systemd would join",
