@@ -35,7 +35,7 @@ type reclaim struct {
 	buffered   []restoredData
 	releases   []release
 	cuts       author.Cuts
-	lostStores author.Cuts // those of the cuts that are for the stores to a mapping
+	lostStores author.Cuts // those of the cuts that also cost the stores to mappings
 	spreadDue  bool        // a cut is newer than the last spreadCuts
 	processes  *author.Processes
 	search     *holders.Search

@@ -51,6 +51,9 @@ func (r *reclaim) replay(o *op.Op) {
 			r.checkRelease(o, x, steps)
 		}
 	}
+	if len(r.lostStores) > 0 {
+		r.eachFile(o, existing, r.checkMappers)
+	}
 	if len(steps) > 1 {
 		r.eachFile(o, existing, r.checkData)
 	}
@@ -259,6 +262,7 @@ func (r *reclaim) checkRelease(o *op.Op, x release, steps []step) {
 	req := &wire.Request{Op: wire.OpSetlk, Flags: wire.ReqReclaim, Ino: x.ino, Lock: unlock}
 	if r.ask(o, x.rank, r.newCall(req, nil)) != nil && !r.over() {
 		r.cuts.AddLock(holder)
+		r.lostStores.AddLock(holder)
 		r.spreadDue = true
 	}
 }

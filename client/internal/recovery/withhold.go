@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
@@ -101,13 +102,27 @@ func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
 		return
 	}
 	if err != nil {
-		for _, by := range r.Kernel.LosePages(o, f.in) {
-			r.cut(by, beforeAll)
-			r.lostStores.Add(r.processes, by, beforeAll)
-		}
+		r.loseStores(o, f)
 	}
 	if err != nil && !f.discarded || f.deletedByOthers() {
 		r.protectFrom(beforeAll)
+	}
+}
+
+func (r *reclaim) loseStores(o *op.Op, f *strandedFile) {
+	f.mapped = false
+	for _, by := range r.Kernel.LosePages(o, f.in) {
+		r.cut(by, beforeAll)
+		r.lostStores.Add(r.processes, by, beforeAll)
+	}
+}
+
+// checkMappers drops the stores of a program that has lost other stores, or a lock that it had released. They may
+// erase the original of what is lost, or land under the lock's next holder.
+func (r *reclaim) checkMappers(o *op.Op, f *strandedFile) {
+	hasLost := func(by author.Author) bool { return r.lostStores.Covers(r.processes, by, beforeAll) }
+	if m := f.in.Mapping; f.mapped && m != nil && slices.ContainsFunc(m.Mappers(), hasLost) {
+		r.loseStores(o, f)
 	}
 }
 
