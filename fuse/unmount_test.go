@@ -80,7 +80,11 @@ func TestFactF13SyncfsWaitsForNoWriteBack(t *testing.T) {
 	fd := r.open(t, unix.O_RDWR)
 	page, err := unix.Mmap(fd, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	must(t, err)
-	defer func() { close(reply); must(t, unix.Munmap(page)) }()
+	defer func() {
+		close(reply)
+		// munmap would write the page back under the lock of this process's memory, which the server needs.
+		must(t, errors.Join(unix.Msync(page, unix.MS_SYNC), unix.Munmap(page)))
+	}()
 	_, err = unix.Pread(fd, make([]byte, 8192), 0)
 	must(t, err)
 	page[0]++
