@@ -154,6 +154,12 @@ func describeLosses(b *strings.Builder, prefix string, s snapsync.Status) {
 	} else if s.UndoneIn != "" {
 		printable.Writef(b, "%swhat the target held is kept in %s\n", prefix, s.UndoneIn)
 	}
+	for _, path := range s.UndoneDuringRound {
+		printable.Writef(b, "%ssomebody has changed the target during the round; that is undone, and kept in %s\n", prefix, path)
+	}
+	for _, path := range s.OtherMounts {
+		printable.Writef(b, "%sthe mirror leaves out the file system that is mounted at %s\n", prefix, path)
+	}
 	if s.UndoneBase != "" {
 		printable.Writef(b, "%sto list them, compare %s with that snapshot\n", prefix, s.UndoneBase)
 	}

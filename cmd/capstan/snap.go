@@ -137,14 +137,14 @@ Stop the directory's writers first. If it is interrupted, run it again.`}
 	dryRun := cmd.Flags().BoolP("dry-run", "n", false, "only list the changes, as snap diff does")
 	var lacksName bool // as typed, before --direct rewrites the path
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
-		lacksName = strings.HasSuffix(args[0], "/") || filepath.Base(args[0]) == "."
+		lacksName = strings.HasSuffix(args[0], "/") || strings.Contains(args[0], "//") || filepath.Base(args[0]) == "."
 		if names := nofollow.Names(args[0]); len(names) > 0 && names[len(names)-1] == ".." { // as from a loop over `ls -a`
 			return fmt.Errorf(`%q ends with "..": give the directory by its name`, args[0])
 		}
 		return nil
 	}
 	snapVerb(cmd, describeRestore, func(ctx context.Context, args []string) (snapsync.Restored, error) {
-		if lacksName { // as after .snap/monday/$UNSET
+		if lacksName { // as in /home/.snap/monday/$UNSET or /home/$UNSET/.snap/monday
 			if err := warnOfWideRestore(cmd, args[0]); err != nil {
 				return snapsync.Restored{}, err
 			}

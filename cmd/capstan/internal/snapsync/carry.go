@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -37,6 +38,7 @@ func (r *round) carrySnapshots(next Snapshot) error {
 		}
 		wanted[s.Name] = l
 	}
+	partial := map[string]Snapshot{} // the copies that lack something
 	room := wire.MaxSnapshots - r.Keep - maxUndone - spareSnapshots
 	for _, s := range targets {
 		if inHistory(s.Name) {
@@ -48,8 +50,11 @@ func (r *round) carrySnapshots(next Snapshot) error {
 		}
 		isOther := kept.carried != "" && kept.carried != wanted[s.Name].taken
 		if !isOther || cmp.Or(kept.carrier, history(targets).pairAfter(s), r.pair) != r.pair {
-			if namesake, exists := wanted[s.Name]; exists {
-				r.checkNamesake(s, kept, namesake)
+			if original, exists := wanted[s.Name]; exists && kept.carried == original.taken && kept.partial {
+				partial[s.Name] = s
+				continue
+			} else if exists {
+				r.checkNamesake(s, kept, original)
 			}
 			delete(wanted, s.Name)
 			room--
@@ -68,12 +73,12 @@ func (r *round) carrySnapshots(next Snapshot) error {
 			r.OnFailure(s.Path, errors.New("the target has no room for more snapshots"))
 		default:
 			room--
-			if err := r.carry(s, wanted[s.Name]); err != nil {
+			if err := r.carry(s, wanted[s.Name], partial[s.Name]); err != nil {
 				return err
 			}
 		}
 	}
-	return nil
+	return r.carryProtection(sources)
 }
 
 // checkNamesake reports a snapshot of the target that keeps the source's snapshot of that name from being copied.
@@ -90,24 +95,59 @@ func (r *round) checkNamesake(s Snapshot, kept, wanted lineage) {
 	r.OnFailure(s.Path, errors.New(what+" has the name of a snapshot of the source: delete it, so that the snapshot is copied"))
 }
 
-func (r *round) carry(s Snapshot, original lineage) error {
+// carry copies a snapshot of the source. Only a whole copy replaces an earlier, partial copy.
+func (r *round) carry(s Snapshot, original lineage, partial Snapshot) error {
 	if err := r.advance(s); err != nil {
 		return err
+	}
+	if partial.ID != 0 {
+		if !r.doubts.IsEmpty() {
+			r.leftOut = append(r.leftOut, s.Name)
+			return nil
+		}
+		if err := r.target.remove(partial); err != nil {
+			return err
+		}
+	}
+	err := r.seal(func() (string, error) {
+		return s.Name, cmp.Or(r.noteLacks(), r.target.noteCarried(original.copiedBy(r.pair)))
+	})
+	if err == nil {
+		r.status.Carried++
 	}
 	if !r.doubts.IsEmpty() {
 		r.leftOut = append(r.leftOut, s.Name)
 	}
-	if err := r.noteLacks(); err != nil {
-		return err
-	}
-	if err := r.target.noteCarried(original.copiedBy(r.pair)); err != nil {
-		return err
-	}
-	_, err := r.target.take(s.Name)
-	if err == nil {
-		r.status.Carried++
-	}
 	return errors.Join(err, r.target.noteCarried(lineage{}))
+}
+
+// carryProtection protects the copies of protected snapshots, which only root can do. It ends no protection.
+func (r *round) carryProtection(sources []Snapshot) error {
+	if os.Geteuid() != 0 || !r.target.isCurrent() {
+		return nil
+	}
+	for _, s := range sources {
+		wanted, sourceErr := r.source.isProtected(s.Name)
+		has, targetErr := r.target.isProtected(s.Name)
+		err := cmp.Or(sourceErr, targetErr)
+		if err == nil && wanted && !has {
+			err = unix.Lsetxattr(r.target.pinned(s.Name), wire.SnapProtectedXattr, []byte("1"), 0)
+		}
+		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE) { // else one side lacks the snapshot
+			return fmt.Errorf("protect %q: %w", r.target.shown(s.Name), err)
+		}
+	}
+	return nil
+}
+
+func (d *liveDir) isProtected(name string) (bool, error) {
+	root, err := d.open(name)
+	if err != nil {
+		return false, err
+	}
+	defer root.Close()
+	value, _, err := root.GetXattr(wire.SnapProtectedXattr)
+	return value == "1", err
 }
 
 // carrySchedules gives the target those of the source, paused. Snapshots during a round would show no

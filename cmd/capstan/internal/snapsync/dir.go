@@ -89,6 +89,17 @@ func (d *liveDir) close() {
 // realPath is the present one, without symbolic links.
 func realPath(n *node) (string, error) { return os.Readlink(n.ProcPath()) }
 
+func (d *liveDir) mountsBelow() (points []string, _ error) {
+	path, pathErr := realPath(d.node)
+	mounts, err := localmount.List()
+	for _, m := range mounts {
+		if strings.HasPrefix(m.Point, strings.TrimSuffix(path, "/")+"/") {
+			points = append(points, m.Point)
+		}
+	}
+	return points, cmp.Or(pathErr, err)
+}
+
 func (d *liveDir) pinned(name string) string { return d.snapDir.ProcPath() + "/" + name }
 func (d *liveDir) shown(name string) string  { return filepath.Join(d.path, wire.SnapDirName, name) }
 

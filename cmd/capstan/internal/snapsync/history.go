@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -120,6 +121,7 @@ const (
 	originNote   = "origin"   // when the first original of a chain of copies was taken; absent before version 0.7.0
 	leftOutNote  = "left-out" // the names of the source's snapshots that the round has not copied, with slashes between
 	promotedNote = "promoted" // the name of the snapshot of the last promotion, which may have been deleted
+	unownedNote  = "unowned"  // a round without root has given some entries other owners than they have in the source
 
 	maxLacks   = 48 << 10
 	maxLeftOut = 32 // names in the note
@@ -150,6 +152,15 @@ func writeNote(dir *node, note, value string) (err error) {
 		if !errors.Is(err, unix.EPERM) && !errors.Is(err, unix.ENODATA) {
 			break
 		}
+	}
+	return err
+}
+
+// noteIfAllowed does without the note if the target's top directory is locked, as a copy of the source's.
+func (d *liveDir) noteIfAllowed(note, value string) error {
+	err := writeNote(d.node, note, value)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil
 	}
 	return err
 }

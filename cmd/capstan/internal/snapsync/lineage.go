@@ -12,6 +12,7 @@ type lineage struct {
 	carried string // the time of the snapshot that it is a copy of; empty for an original
 	origin  string // the time of the original, through any number of mirrors; empty if that is unknown
 	carrier string // the pair that has made the copy
+	partial bool   // the copy lacks something
 }
 
 func (d *liveDir) lineageOf(s Snapshot) (lineage, error) {
@@ -24,7 +25,9 @@ func (d *liveDir) lineageOf(s Snapshot) (lineage, error) {
 	var originErr, carrierErr error
 	l.origin, originErr = d.noteOf(s, originNote)
 	l.carrier, carrierErr = d.noteOf(s, carrierNote)
-	return l, cmp.Or(originErr, carrierErr)
+	lacks, lacksErr := d.noteOf(s, lacksNote)
+	l.partial = lacks != ""
+	return l, cmp.Or(originErr, carrierErr, lacksErr)
 }
 
 // copiedBy returns the lineage of a copy that is yet to be taken.

@@ -19,7 +19,7 @@ import (
 // Mirror keeps Target up to date with Source. Its only state is snapshots on both sides (history.go):
 //
 //   - A round takes a snapshot of the source, applies the changes since the last common one to the target,
-//     and takes a snapshot there (round.go).
+//     and takes a snapshot there (round.go). It compares that snapshot with the source (seal.go).
 //   - Before that it returns the target to the common one. What that undoes stays in a snapshot.
 //   - A round that cannot copy something notes its path, and the next one tries again.
 //   - The first round is a plain copy, which resumes from the same snapshot of the source.
@@ -57,6 +57,10 @@ type Status struct {
 	Undone
 	Carried int      `json:"carried_snapshots,omitempty"`
 	Deleted []string `json:"deleted_snapshots,omitempty"` // of interrupted rounds, to make room
+	// UndoneDuringRound are the snapshots that keep what others have changed in the target while the round ran.
+	UndoneDuringRound []string `json:"undone_during_round,omitempty"`
+	// OtherMounts are the mountpoints below the source. Its snapshots have nothing of those file systems.
+	OtherMounts []string `json:"other_mounts,omitempty"`
 	// DeletedCopies are the target's copies of snapshots that the source no longer has.
 	DeletedCopies []string `json:"deleted_copies,omitempty"`
 	// KeptSchedules are the directories of the target whose schedules go on after a switch, and differ from the source's.
@@ -158,6 +162,9 @@ func (m *Mirror) Round(ctx context.Context) (_ Status, err error) {
 		return Status{}, err
 	}
 	defer lock.Close()
+	if r.status.OtherMounts, err = r.source.mountsBelow(); err != nil {
+		return Status{}, err
+	}
 	if err := r.run(); err != nil {
 		return r.status, err
 	}

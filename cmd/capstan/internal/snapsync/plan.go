@@ -41,6 +41,19 @@ func planRollback(targets history, c common, switched, interrupted bool, lacks *
 	return rollback{to: c.target, saveAs: saveAs, saveIfUnchanged: c.reversed && !lacks.IsEmpty() && saveAs == mirrorname.Superseded}
 }
 
+// rollbackHasBegun reports whether a round has saved the target's changes since the common snapshot, and has not
+// finished. What differs now is then the rest of that rollback.
+func rollbackHasBegun(targets history, c common) bool {
+	return targets.beginning(mirrorname.Undone).last().ID > c.target.ID
+}
+
+// wasSealed is false if the last round may have ended between taking its snapshot of the target and checking it.
+// A round deletes the snapshots that it has begun from only after that check.
+func wasSealed(sources, targets history, c common, pair string) bool {
+	isOlder := func(s Snapshot) bool { return s.ID < c.source.ID }
+	return !slices.ContainsFunc(sources.sent(pair), isOlder) && len(targets.beginning(begunPrefix+pair)) == 0
+}
+
 // undonePrefix chooses how the target's changes since a snapshot are kept. People's work is kept for good.
 // A round that follows an interrupted round undoes the mirror's own writes, and only such snapshots expire.
 func undonePrefix(targets history, since Snapshot, switched, interrupted bool) string {

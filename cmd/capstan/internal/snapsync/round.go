@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
+	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -26,6 +26,7 @@ type round struct {
 	doubts   *treecopy.PathSet // except here
 	thorough bool              // and in what version 0.3.0 did not copy
 	switched bool              // people have worked in the target
+	touched  *touched
 
 	status  Status
 	leftOut []string // the names of the source's snapshots that the target lacks, or has only in part
@@ -48,6 +49,7 @@ func (r *round) run() (err error) {
 		return refusal
 	}
 	r.switched = refusal != nil || c.reversed
+	r.touched = &touched{}
 	if c.target.ID == 0 {
 		if current, err := r.copyFirst(sources, targets); err != nil || current {
 			return err
@@ -155,10 +157,18 @@ func (r *round) returnTo(c common, sources, targets history) (err error) {
 		return err
 	}
 	r.base = c.source
-	r.thorough = !c.reversed && mirrorname.Parse(sent.Name).Kind != mirrorname.Sent && r.source.isCurrent()
+	unowned, err := readNote(r.target.node, unownedNote)
+	if err != nil {
+		return err
+	}
+	r.thorough = !c.reversed && mirrorname.Parse(sent.Name).Kind != mirrorname.Sent && r.source.isCurrent() ||
+		unowned != "" && os.Geteuid() == 0
+	if wasSealed(sources, targets, c, r.pair) {
+		r.touched.since = c.target
+	}
 	// The source's snapshot of an unfinished round shows whose changes the target has, so it outlasts the rollback.
-	unused := slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID == c.source.ID })
-	plan := planRollback(targets, c, r.switched, unused.last().ID > c.source.ID, r.doubts)
+	unused := slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID <= c.source.ID })
+	plan := planRollback(targets, c, r.switched, len(unused) > 0 || rollbackHasBegun(targets, c), r.doubts)
 	plan.makeRoom = func() error { return r.makeRoom(targets, plan.saveAs) }
 	quiet := r.Copier
 	quiet.OnFailure = nil // the next step tries those again
@@ -184,7 +194,12 @@ func (r *round) advance(to Snapshot) error {
 			return err
 		}
 		defer base.Close()
-		s, _ := surveyChanges(r.ctx, base, source, treecopy.Records{}, nil) // after an error, the copy finds out where the fault is
+		s, err := surveyChanges(r.ctx, base, source, treecopy.Records{}, r.touched.add)
+		if err != nil { // the copy finds out where the fault is
+			r.touched.paths.Add("", true)
+		}
+		r.touched.paths.AddAll(r.doubts.Paths())
+		r.touched.renames = append(r.touched.renames, s.renames...)
 		cp.Update = &treecopy.Update{Base: base, Doubtful: r.doubts, Renames: s.renames, Thorough: r.thorough, FollowRootQuota: true}
 		changes = s.changes
 	}
@@ -217,6 +232,17 @@ func (r *round) noteLacks() error {
 	return nofollow.Wrap("note what the target lacks", writeNote(r.target.node, lacksNote, text))
 }
 
+// noteUnowned makes root's next round visit all entries, if this round could not give some their owners.
+func (r *round) noteUnowned() error {
+	switch {
+	case r.status.OwnersNotKept > 0:
+		return r.target.noteIfAllowed(unownedNote, "1")
+	case os.Geteuid() == 0:
+		return r.target.noteIfAllowed(unownedNote, "")
+	}
+	return nil
+}
+
 // finish takes the target's snapshot of the round, and deletes those that it outdates.
 func (r *round) finish(next Snapshot) error {
 	r.carrySchedules(next)
@@ -226,20 +252,23 @@ func (r *round) finish(next Snapshot) error {
 	if err := r.target.noteCarried(lineage{}); err != nil {
 		return err
 	}
-	if err := r.noteLacks(); err != nil {
+	if err := r.target.noteLeftOut(r.leftOut); err != nil {
 		return err
 	}
-	if err := r.target.noteLeftOut(r.leftOut); err != nil {
+	if err := r.noteUnowned(); err != nil {
 		return err
 	}
 	keep, err := r.retained()
 	if err != nil {
 		return err
 	}
-	name := mirrorname.Parse(next.Name)
-	name.Kind = mirrorname.Received
-	name.Incomplete = !r.doubts.IsEmpty() || len(r.leftOut) > 0
-	if _, err := r.target.take(name.String()); err != nil {
+	err = r.seal(func() (string, error) {
+		name := mirrorname.Parse(next.Name)
+		name.Kind = mirrorname.Received
+		name.Incomplete = !r.doubts.IsEmpty() || len(r.leftOut) > 0
+		return name.String(), r.noteLacks()
+	})
+	if err != nil {
 		return err
 	}
 	sources, sourceErr := r.source.history()
@@ -261,7 +290,7 @@ func (r *round) retained() (int, error) {
 	if earlier > r.Keep && r.OnLowerKeep != nil {
 		r.OnLowerKeep(earlier)
 	}
-	return r.Keep, r.noteKeep(r.Keep)
+	return r.Keep, r.target.noteIfAllowed(keepNote, strconv.Itoa(r.Keep))
 }
 
 // earlierKeep returns what earlier rounds were given. Without a note, the rounds that the target has stand in for it.
@@ -276,13 +305,4 @@ func (r *round) earlierKeep() (int, error) {
 		return r.Keep, err
 	}
 	return min(len(complete), MaxKeep), nil
-}
-
-// noteKeep does without the note if the target's top directory is locked, as a copy of the source's.
-func (r *round) noteKeep(keep int) error {
-	err := writeNote(r.target.node, keepNote, strconv.Itoa(keep))
-	if errors.Is(err, fs.ErrPermission) {
-		return nil
-	}
-	return err
 }

@@ -165,11 +165,10 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 			return nil, fmt.Errorf("xattr pattern %q: %w", pattern, err)
 		}
 	}
-	var files unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
+	r, err := c.newRun(ctx)
+	if err != nil {
 		return nil, err
 	}
-	r := &run{Copy: c, ctx: ctx, uid: uint32(os.Geteuid()), descriptors: int(min(files.Cur, math.MaxInt32))}
 	if r.exclusions, err = exclude.Parse(c.Exclude); err != nil {
 		return nil, err
 	}
@@ -181,6 +180,14 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 	}
 	r.roots, err = openRoots(c)
 	return r, err
+}
+
+func (c *Copy) newRun(ctx context.Context) (*run, error) {
+	var files unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
+		return nil, err
+	}
+	return &run{Copy: c, ctx: ctx, uid: uint32(os.Geteuid()), descriptors: int(min(files.Cur, math.MaxInt32))}, nil
 }
 
 // run is what the walks of one Run share.

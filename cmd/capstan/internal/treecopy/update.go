@@ -92,6 +92,9 @@ func (f *file) changedRanges() (_ []snapdiff.Range, known bool) {
 	if f.src.Kind() != unix.S_IFREG {
 		return nil, true
 	}
+	if !sameTime(f.was.base.Mtim, f.old.Mtim) { // somebody else has written to the old file
+		return nil, false
+	}
 	ranges, err := f.pair.Ranges(f.was.base, f.src)
 	if err == nil && len(ranges) > 0 && f.movedWithSameData() {
 		return nil, true

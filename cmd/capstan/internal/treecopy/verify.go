@@ -11,13 +11,23 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+const timeDiffers = "modification time"
+
 // compareQuickly names what shows, without reading data, that dst does not have the content of src.
 func compareQuickly(src, dst *node, layout string) (differs string, err error) {
+	if src.Kind() == dst.Kind() && dst.Nlink > src.Nlink { // it may stand for files that are separate in the source
+		return "number of links", nil
+	}
+	if differs, err := compareStats(src, dst); differs != "" || err != nil || src.Kind() != unix.S_IFREG {
+		return differs, err
+	}
+	return compareLayout(dst, layout)
+}
+
+func compareStats(src, dst *node) (differs string, err error) {
 	switch {
 	case src.Kind() != dst.Kind():
 		return "type", nil
-	case dst.Nlink > src.Nlink: // it may stand for files that are separate in the source
-		return "number of links", nil
 	case src.Kind() == unix.S_IFLNK:
 		want, srcErr := src.Readlink()
 		have, dstErr := dst.Readlink()
@@ -32,9 +42,9 @@ func compareQuickly(src, dst *node, layout string) (differs string, err error) {
 	case src.Size != dst.Size:
 		return "size", nil
 	case !sameTime(src.Mtim, dst.Mtim):
-		return "modification time", nil
+		return timeDiffers, nil
 	}
-	return compareLayout(dst, layout)
+	return "", nil
 }
 
 // compareLayout leaves the pool out, since `capstan migrate` may have moved either file.
@@ -208,7 +218,7 @@ func (r *run) compareAttributes(want attributes, dst *node) (differs string, err
 	case src.Kind() != unix.S_IFLNK && dst.Perm() != want.permFor(dst):
 		return "mode", nil
 	case !sameTime(src.Mtim, dst.Mtim):
-		return "modification time", nil
+		return timeDiffers, nil
 	}
 	return "", nil
 }
