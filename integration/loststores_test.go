@@ -161,6 +161,70 @@ func TestLostStoresEndTheChangesOfTheirProgram(t *testing.T) {
 	}
 }
 
+// A program moves a record out of a mapped file, and another host keeps the copy from being restored.
+func TestAReturnDropsTheStoresThatFollowALostWrite(t *testing.T) {
+	var archive *os.File
+	m := beginMappedOutage(t, func(dir string, pages []byte) {
+		var err error
+		archive, err = os.Create(dir + "/archive")
+		must(t, err)
+		_, err = archive.WriteString(strings.Repeat("-", 10_000))
+		copy(pages[8192:], "record")
+		must(t, errors.Join(err, archive.Sync(), unix.Msync(pages, unix.MS_SYNC)))
+		_, err = archive.Write(pages[8192:8198])
+		must(t, err)
+		copy(pages[8192:], "erased")
+	})
+	other, err := os.OpenFile(filepath.Dir(m.other)+"/archive", os.O_WRONLY, 0)
+	if err == nil {
+		_, err = other.WriteString("another host's")
+	}
+	must(t, errors.Join(err, other.Sync(), other.Close(), unix.Kill(m.pid, unix.SIGCONT)))
+
+	expectErrno(t, "fsync of the copy", archive.Sync(), unix.EIO)
+	t.Logf("close of the copy: %v", archive.Close())
+	expectErrno(t, "fsync of the mapped file", m.file.Sync(), unix.EIO)
+	if got, err := os.ReadFile(m.other); err != nil || string(got[8192:8198]) != "record" {
+		t.Errorf("the record is gone in both files: %v", err)
+	}
+}
+
+func TestAReturnDropsTheStoresUnderALockThatAnotherHostHasTaken(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
+	host, other := c.NewHost(t), c.Mount()
+	mnt := host.Mount()
+	sh(t, mnt, "seq 9999 >data; touch lock; sync data lock .")
+	harness.Need(t, "python3")
+	shell := startInterpreter(t, mnt, "setsid", "env", "PROGRAM="+lockedStorer, "bash")
+	shell(`coproc python3 -c "$PROGRAM"`, "ok")
+	shell(`read -u "${COPROC[0]}"`, "ok")
+
+	host.Cut()
+	const step = `echo >&"${COPROC[1]}" && read -u "${COPROC[0]}" answer && echo "$answer"`
+	shell(step, "released")
+	must(t, unix.Flock(int(openWith(t, other+"/lock", "").Fd()), unix.LOCK_EX))
+	host.Heal()
+	shell(step, "Input/output error")
+	expectPrefix(t, other+"/data", "1\n2\n")
+}
+
+// lockedStorer stores to a mapping under a lock, closes the lock, and then syncs.
+const lockedStorer = `
+import fcntl, mmap, os
+lock, data = os.open("lock", os.O_RDWR), os.open("data", os.O_RDWR)
+fcntl.flock(lock, fcntl.LOCK_EX)
+pages = mmap.mmap(data, 0)
+pages[:3] = b"new"
+print(flush=True), input()
+os.close(lock)
+print("released", flush=True), input()
+try:
+    os.fsync(data)
+    print("synced", flush=True)
+except OSError as error:
+    print(error, flush=True)
+`
+
 func TestAMappingWithoutStoresGoesOnAfterAReturn(t *testing.T) {
 	m := beginMappedOutage(t, func(_ string, pages []byte) { t.Logf("the mapping shows %d", pages[8192]) })
 	m.rewrite(t, 0)

@@ -17,6 +17,8 @@ type Mapping struct {
 	ios     []*PageIO
 	mappers author.Writers // that have opened the file for reading and writing
 
+	cleanAt author.Order // the last change of the client that precedes all unsynced stores
+
 	fills, flushed uint64 // pages were filled so often, and so many of these fills were dropped again
 	written        int    // bytes through the page cache
 	writeBacks     uint64
@@ -53,7 +55,18 @@ func (m *Mapping) GotFb() { m.epoch++ }
 func (m *Mapping) Fills() uint64 { return m.fills }
 
 // Fill records that the kernel has new pages, which a mapping may dirty.
-func (m *Mapping) Fill() { m.fills++ }
+func (m *Mapping) Fill() {
+	if !m.MayBeDirty() {
+		m.NoteClean()
+	}
+	m.fills++
+}
+
+// NoteClean records that no earlier store is left to write back.
+func (m *Mapping) NoteClean() { m.cleanAt = m.Inode.table.Env.LastOrder() }
+
+// FirstStore returns the first change of the client that may follow an unsynced store.
+func (m *Mapping) FirstStore() author.Order { return m.cleanAt + 1 }
 
 // Dropped records that the pages of so many Fills are written back and gone.
 func (m *Mapping) Dropped(fills uint64) { m.flushed = max(m.flushed, fills) }

@@ -48,13 +48,11 @@ func (r *reclaim) replay(o *op.Op) {
 	}
 	for _, x := range r.releases {
 		if !unborn[x.ino] {
-			r.checkRelease(o, x, steps)
+			r.checkRelease(o, x, steps, existing)
 		}
 	}
-	if len(r.lostStores) > 0 {
-		r.eachFile(o, existing, r.checkMappers)
-	}
-	if len(steps) > 1 {
+	mapped := mappedBy(existing, anybody)
+	if len(steps) > 1 || len(mapped) > 0 {
 		r.eachFile(o, existing, r.checkData)
 	}
 	var due []*strandedFile
@@ -65,8 +63,13 @@ func (r *reclaim) replay(o *op.Op) {
 	if len(rewritten) > 0 {
 		release := r.reserveSpace(o, steps, rewritten)
 		defer release()
+	}
+	if len(rewritten) > 0 || len(mapped) > 0 {
 		r.foreseeConflicts(o, steps, births)
 		r.rehearse(steps, withholds, rewritten)
+		for r.checkMappers(o, mapped) {
+			r.rehearse(steps, withholds, rewritten)
+		}
 	}
 	for _, s := range steps {
 		// Data goes back in parallel, and at the latest before a request that could destroy its source.
@@ -103,6 +106,7 @@ func (r *reclaim) replay(o *op.Op) {
 	if len(last.waiting) > 0 {
 		r.awaitRestored(o)
 	}
+	r.checkMappers(o, mapped) // for the losses that could not be foreseen
 	r.finishDeletions(o, last)
 }
 
@@ -184,14 +188,15 @@ func (r *reclaim) replayChange(o *op.Op, ch *strandedChange) {
 // cluster has, since that may have been the removal of its source. After a lost lock only the removals of the
 // same user or session count: the change then reaches the cluster later than the lock's next holder expects.
 func (r *reclaim) isCut(by author.Author, at author.Order) bool {
-	if !r.cuts.Covers(r.processes, by, at) {
-		return false
-	}
+	return r.cuts.Covers(r.processes, by, at) && !r.precedesRemoval(by, at)
+}
+
+func (r *reclaim) precedesRemoval(by author.Author, at author.Order) bool {
 	remover := author.Author{UID: author.AnyUser}
 	if r.hasLostLock(by) {
 		remover = by
 	}
-	return !r.Env.Reached.RemovalBeyond(remover, at)
+	return r.Env.Reached.RemovalBeyond(remover, at)
 }
 
 func (r *reclaim) hasLostLock(by author.Author) bool { return r.cuts.Covers(r.processes, by, 0) }
@@ -247,22 +252,26 @@ func (r *reclaim) takeRelease(in *inode.Inode) {
 
 // checkRelease gives up the changes under a released lock, if another client has had the lock since. The
 // rank judges the reclaim of an unlock like that of an exclusive lock, and this one has no other effect.
-func (r *reclaim) checkRelease(o *op.Op, x release, steps []step) {
+func (r *reclaim) checkRelease(o *op.Op, x release, steps []step, files []*strandedFile) {
 	const nobody = 1<<64 - 1
 	holder := r.processes.ProcessOf(x.By) // the file is closed, so a session stands in for a locker that has ended
-	mayRelyOnIt := func(s step) bool {
-		return s.at <= x.At && slices.ContainsFunc(s.authors(), func(by author.Author) bool {
-			return r.processes.UnderLock(by, holder) || r.processes.LeftNoTrace(by)
-		})
-	}
-	if !slices.ContainsFunc(steps, mayRelyOnIt) {
+	mayHaveHadIt := func(by author.Author) bool { return r.processes.UnderLock(by, holder) || r.processes.LeftNoTrace(by) }
+	hasSteps := slices.ContainsFunc(steps, func(s step) bool { return s.at <= x.At && slices.ContainsFunc(s.authors(), mayHaveHadIt) })
+	mapped := mappedBy(files, func(f *strandedFile, by author.Author) bool {
+		first := f.in.Mapping.FirstStore()
+		return first <= x.At+1 && mayHaveHadIt(by) && !r.Env.Reached.RemovalBeyond(by, first)
+	})
+	if !hasSteps && len(mapped) == 0 {
 		return
 	}
 	unlock := wire.FileLock{Type: wire.LockUnlock, Owner: nobody, Flock: x.Lock.Flock, Start: x.Lock.Start, End: x.Lock.End}
 	req := &wire.Request{Op: wire.OpSetlk, Flags: wire.ReqReclaim, Ino: x.ino, Lock: unlock}
-	if r.ask(o, x.rank, r.newCall(req, nil)) != nil && !r.over() {
+	if r.ask(o, x.rank, r.newCall(req, nil)) == nil || r.over() {
+		return
+	}
+	r.eachFile(o, mapped, r.loseStores)
+	if hasSteps {
 		r.cuts.AddLock(holder)
-		r.lostStores.AddLock(holder)
 		r.spreadDue = true
 	}
 }

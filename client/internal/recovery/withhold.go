@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/capstan-fs/capstan/client/internal/author"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
@@ -84,45 +83,6 @@ func (r *reclaim) awaitRestored(o *op.Op) {
 			r.protectFrom(data.from)
 		}
 		r.buffered = r.buffered[1:]
-	}
-}
-
-// checkStores treats what a mapping may hold like buffered writes: the stores are lost if another host has changed
-// the file. Stores have no order, so they may precede every change. Their authors then keep no unsynced change, and
-// all originals are protected. That also holds without a dirty page, since a truncation makes the kernel drop pages.
-func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
-	if !f.mapped {
-		return
-	}
-	err := r.refresh(o, f)
-	if err == nil {
-		err = r.claim(o, f, nil)
-	}
-	if r.over() {
-		return
-	}
-	if err != nil {
-		r.loseStores(o, f)
-	}
-	if err != nil && !f.discarded || f.deletedByOthers() {
-		r.protectFrom(beforeAll)
-	}
-}
-
-func (r *reclaim) loseStores(o *op.Op, f *strandedFile) {
-	f.mapped = false
-	for _, by := range r.Kernel.LosePages(o, f.in) {
-		r.cut(by, beforeAll)
-		r.lostStores.Add(r.processes, by, beforeAll)
-	}
-}
-
-// checkMappers drops the stores of a program that has lost other stores, or a lock that it had released. They may
-// erase the original of what is lost, or land under the lock's next holder.
-func (r *reclaim) checkMappers(o *op.Op, f *strandedFile) {
-	hasLost := func(by author.Author) bool { return r.lostStores.Covers(r.processes, by, beforeAll) }
-	if m := f.in.Mapping; f.mapped && m != nil && slices.ContainsFunc(m.Mappers(), hasLost) {
-		r.loseStores(o, f)
 	}
 }
 
