@@ -19,7 +19,7 @@ import (
 
 const (
 	hiddenPool = 1 << 31
-	crcXattr   = "ec.crc"
+	CRCXattr   = "ec.crc" // only a complete shard has it
 	idLen      = len("#0123456789abcdef0123456789abcdef")
 	readBytes  = 256 << 10
 
@@ -157,7 +157,7 @@ func (h *Holder) ackWhenDurable(stored, ack func()) {
 }
 
 func (h *Holder) storedCRC(pg wire.PGID, name string) (uint32, bool) {
-	b, _ := h.Store.Xattr(pg, name, crcXattr)
+	b, _ := h.Store.Xattr(pg, name, CRCXattr)
 	if len(b) != 4 {
 		return 0, false
 	}

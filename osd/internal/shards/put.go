@@ -73,7 +73,7 @@ func (h *Holder) nextStep(p *put) (object.Change, int) {
 	wire.CutSums(c.Muts, p.written, p.sums)
 	if p.written+len(part) == len(p.data) {
 		crc := binary.LittleEndian.AppendUint32(nil, p.CRC)
-		c.Muts = append(c.Muts, wire.ObjOp{Kind: wire.ObjSetXattr, Key: crcXattr, Data: crc, DataLen: 4})
+		c.Muts = append(c.Muts, wire.ObjOp{Kind: wire.ObjSetXattr, Key: CRCXattr, Data: crc, DataLen: 4})
 	}
 	return c, len(part)
 }

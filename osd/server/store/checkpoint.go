@@ -35,6 +35,7 @@ type checkpoint struct {
 	wrote int    // bytes of small writes, and of objects put together
 	busy  bool   // it was asked for, by who needs the room that it makes, before the clock did
 
+	hasData bool // some of objs have blocks
 	drained []*backlog
 }
 
@@ -114,6 +115,9 @@ func (s *Store) checkpoint() error {
 	if failed != nil {
 		return failed
 	}
+	if err := s.renewToken(c); err != nil {
+		return err
+	}
 	c.batch.set(bktState, []byte("header"), h.Encode())
 	if err := s.updateMeta(c.batch); err != nil {
 		return fmt.Errorf("%s: %w", metaName, err)
@@ -163,6 +167,7 @@ func (s *Store) freezePG(c *checkpoint, p *pgState) {
 		}
 		o.dirty, o.flushing = false, true
 		c.objs = append(c.objs, o)
+		c.hasData = c.hasData || o.used > 0
 		return true
 	})
 	for _, v := range p.logGone {

@@ -38,7 +38,7 @@ type metaDB interface {
 
 // Buckets, by what their keys are. Keys of one PG lie together.
 const (
-	bktState = byte('s') // "header": journal.Header; "omap": next omap number
+	bktState = byte('s') // "header": journal.Header; "omap": next omap number; tokenKey
 	bktPG    = byte('p') // pg: tail and committed
 	bktMeta  = byte('m') // pg, name of the value
 	bktLog   = byte('l') // pg, version: log record

@@ -29,6 +29,9 @@ func (s *Store) load(rebuild bool) error {
 	} else if len(rec) == 8 {
 		s.nextOmap = binary.BigEndian.Uint64(rec)
 	}
+	if err := s.loadToken(); err != nil {
+		return err
+	}
 	each := func(bucket byte, min int, fn func(p *pgState, k, v []byte) error) error {
 		var bad error
 		err := s.meta.scan(bucket, nil, func(k, v []byte) bool {
@@ -138,12 +141,19 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.finish(c, h)
+	if s.pairing.mismatched {
+		if err := s.markMismatch(); err != nil {
+			return err
+		}
+	}
 	s.count.Checkpoints = 0
 	return nil
 }
 
 // beginIncarnation stores the first checkpoint of a writer that appends at end. It frees no block.
 func (s *Store) beginIncarnation(end journal.Mark) (*checkpoint, journal.Header, error) {
+	s.pairing.mismatched = s.pairing.mismatched || s.lacksAll(s.pairing.lastWrite)
+	s.pairing.lastWrite = nil
 	inc := max(end.Inc, s.header.Inc) + 1
 	s.w = journal.NewWriter(end, inc, s.o.Limits)
 	c := s.freeze()
@@ -155,6 +165,9 @@ func (s *Store) beginIncarnation(end journal.Mark) (*checkpoint, journal.Header,
 	h := journal.Header{Expire: end, Inc: inc, Start: end.Pos, Durable: end.Pos}
 	if err := s.writeFrozen(); err != nil {
 		return nil, h, fmt.Errorf("%s: %w", blockName, err)
+	}
+	if err := s.renewToken(c); err != nil {
+		return nil, h, err
 	}
 	c.batch.set(bktState, []byte("header"), h.Encode())
 	if err := s.updateMetaWith(c.batch, func(error) bool { return false }); err != nil {
@@ -171,6 +184,9 @@ func (s *Store) replay(pl *plan) error {
 	p := s.pg(pl.t.PG)
 	for k := range pl.t.Objs {
 		for _, x := range pl.objOps(k) {
+			if len(x.refs) > 0 {
+				s.pairing.lastWrite = slices.Clone(x.refs)
+			}
 			for _, r := range x.refs {
 				if err := s.claim(&object{pg: p, name: pl.t.Objs[k].Name}, extent{r.phys, 1}); err != nil {
 					return err

@@ -109,6 +109,8 @@ type Store struct {
 	data  blockFile
 	wal   walFile
 
+	pairing pairing
+
 	appender walAppender // used by the commit under way
 	logStall stallWatch
 
