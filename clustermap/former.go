@@ -22,6 +22,8 @@ type Former struct {
 	Had wire.Version
 	// Needed says that the disks of all members were older at that time. Such an entry outlasts its store.
 	Needed bool `wire:"optional,7" json:",omitempty"`
+	// Outrun says that the PG has had enough members for writes without this one, in an interval that has ended.
+	Outrun bool `wire:"optional,7" json:",omitempty"`
 }
 
 // Skipped reports whether the PG has gone on without the entry of a version, because it was written

@@ -53,7 +53,7 @@ func (c *PoolGrow) String() string {
 
 func (c *PoolGrow) apply(e *edit) error {
 	if p, ok := e.old.OSD.Pools[c.Pool]; ok && c.grown(e.old) != p {
-		e.osdMap().Pools[c.Pool] = c.grown(e.old)
+		e.setPool(c.grown(e.old))
 	}
 	return nil
 }

@@ -162,9 +162,8 @@ func (c *PoolSet) apply(e *edit) error {
 		if p == e.old.OSD.Pools[id] {
 			return nil
 		}
-		m := e.osdMap()
-		m.Pools[id] = p
-		if err := m.CheckDraft(); err != nil {
+		e.setPool(p)
+		if err := e.osdMap().CheckDraft(); err != nil {
 			return refuse(EINVAL, "%v", err)
 		}
 		return nil

@@ -16,6 +16,9 @@ func (s State) keepsFormer() bool { return s.policy().KeepsFormer }
 // in case its members turn out to be older.
 func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inSync []clustermap.Member) []clustermap.Former {
 	all := slices.Clone(old.Former)
+	for i := range all {
+		all[i].Outrun = all[i].Outrun || len(old.InSync) >= m.Pools[pg.Pool].MinSize
+	}
 	for _, mb := range old.InSync {
 		all = append(all, clustermap.Former{Member: mb})
 	}
@@ -28,7 +31,7 @@ func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inS
 		case f.Needed || isAwaited:
 			next = append(next, f)
 		case undersized:
-			next = append(next, clustermap.Former{Member: f.Member})
+			next = append(next, clustermap.Former{Member: f.Member, Outrun: f.Outrun})
 		}
 	}
 	if len(next) > clustermap.MaxFormer { // a member that left later has all that an earlier one has
@@ -36,6 +39,27 @@ func nextFormer(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inS
 		next = slices.Delete(next, i, i+1)
 	}
 	return next[max(len(next)-clustermap.MaxFormer, 0):]
+}
+
+// formerHasAll reports whether some former member has had every write of a PG.
+func formerHasAll(m *clustermap.OSDMap, pg wire.PGID) bool {
+	cfg := m.PGs[pg]
+	hasAll := func(f clustermap.Former) bool { return !f.Outrun }
+	return len(cfg.InSync) < m.Pools[pg.Pool].MinSize && slices.ContainsFunc(cfg.Former, hasAll)
+}
+
+// setPool changes a pool's replicas. It first ends the interval of each PG whose writes a higher min_size stops, so
+// that its former members count as outrun.
+func (e *edit) setPool(p clustermap.Pool) {
+	m := e.osdMap()
+	was := m.Pools[p.ID]
+	for num := range was.PGNum {
+		pg := wire.PGID{Pool: p.ID, Num: num}
+		if cfg := m.PGs[pg]; len(cfg.Former) > 0 && was.MinSize <= len(cfg.InSync) && len(cfg.InSync) < p.MinSize {
+			e.succeed(pg, cfg, cfg.InSync, cfg.Learners)
+		}
+	}
+	m.Pools[p.ID] = p
 }
 
 // rewind has the primaries of some PGs check all their shards (EC11). The new interval also voids the reports

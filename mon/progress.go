@@ -101,9 +101,7 @@ func (e *edit) noteFork(store clustermap.Member) {
 func (e *edit) needLostDisk(pg wire.PGID, booted clustermap.Member) {
 	m := e.osdMap()
 	cfg := m.PGs[pg]
-	// Without former members they have taken all writes by themselves, whatever min_size is today.
-	formerHasAll := len(cfg.InSync) < m.Pools[pg.Pool].MinSize && len(cfg.Former) > 0
-	if !cfg.Has(booted) || !m.AllOlder(cfg) || formerHasAll || cfg.NeedsFormer() {
+	if !cfg.Has(booted) || !m.AllOlder(cfg) || formerHasAll(m, pg) || cfg.NeedsFormer() {
 		return
 	}
 	lost := clustermap.Former{Member: clustermap.Member{ID: booted.ID}, Since: cfg.Interval, Needed: true}

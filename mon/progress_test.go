@@ -257,3 +257,67 @@ func TestAFormerMemberWithAnOlderDiskAnswersForNobody(t *testing.T) {
 		t.Errorf("the PG goes on in silence: %+v", w.cfg())
 	}
 }
+
+// bootFromImage has osd.0 return with less than it has reported, and mark its PG as its primary would.
+func (w *world) bootFromImage() {
+	w.do(&recordProgress{OSDs: []osdProgress{{Instance: w.s.OSD.OSDs[0].Instance, Logged: 100}}})
+	boot := bootOf(0, 1, 9)
+	boot.Logged = 50
+	w.do(boot)
+	w.do(w.markAlone(wire.Version{Interval: 1, N: 7}))
+}
+
+func (w *world) compareWith(id int) {
+	w.do(w.cas(0, func(c *wire.PGCAS) { c.Compared = []wire.Member{mb(id, 1)} }))
+}
+
+func TestAnOlderDiskThatCouldWriteAloneNeedsARevival(t *testing.T) {
+	minSize := func(n int) Change { return &PoolSet{Name: "meta", MinSize: n} }
+	for name, c := range map[string]struct {
+		changes []Change
+		needs   bool
+	}{
+		"min_size stays":            {nil, false},
+		"it is raised":              {[]Change{minSize(3)}, false},
+		"it is lowered":             {[]Change{minSize(1)}, true},
+		"it is lowered and raised":  {[]Change{minSize(1), minSize(2)}, true},
+		"with a restart in between": {[]Change{minSize(1), bootOf(0, 1, 2), minSize(2)}, true},
+		"with a restart afterwards": {[]Change{minSize(1), minSize(2), bootOf(0, 1, 2)}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := lastMember(t, &Finalize{Level7: true})
+			for _, change := range c.changes {
+				w.do(change)
+			}
+			w.bootFromImage()
+			w.compareWith(2)
+			w.compareWith(1)
+			if w.cfg().NeedsFormer() != c.needs {
+				t.Errorf("after all former members were compared: %+v", w.cfg())
+			}
+		})
+	}
+}
+
+func TestAnOlderDiskNeedsMoreThanAMemberThatLeftEarly(t *testing.T) {
+	w := lastMember(t, &Finalize{Level7: true})
+	w.do(w.markAlone(wire.Version{Interval: 1, N: 9}))
+	w.compareWith(2) // the PG forgets the only former member that had all writes
+	w.bootFromImage()
+	w.compareWith(1)
+	if !w.cfg().NeedsFormer() {
+		t.Errorf("the PG goes on in silence: %+v", w.cfg())
+	}
+}
+
+func TestAnOlderDiskNeedsARevivalAfterItsAwaitedMembersWereReplaced(t *testing.T) {
+	w := lastMember(t, &Finalize{Level7: true})
+	w.do(w.markAlone(wire.Version{Interval: 1, N: 7}))
+	w.do(bootOf(1, 2, 2))
+	w.do(bootOf(2, 2, 2))
+	w.do(bootOf(0, 1, 2))
+	w.bootFromImage()
+	if !w.cfg().NeedsFormer() {
+		t.Errorf("the PG goes on in silence: %+v", w.cfg())
+	}
+}
