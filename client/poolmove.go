@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/poolcopy"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,7 +30,8 @@ func (c *Client) MoveToPool(ctx context.Context, options PoolMove) error {
 		if options.From != 0 && in.Layout.Pool != options.From {
 			return syscall.EDOM
 		}
-		link = poolcopy.Link{Owner: c.sessions.Instance, OSDs: c.snaps.OSDs, Validity: time.Duration(in.At.Validity)}
+		link = poolcopy.Link{Owner: c.sessions.Instance, OSDs: c.snaps.OSDs, Validity: time.Duration(in.At.Validity),
+			Leftovers: in.TruncSeq > 0 && c.poolHadLoss(options.Pool)}
 		return nil
 	})
 	switch {
@@ -51,4 +54,11 @@ func (c *Client) MoveToPool(ctx context.Context, options PoolMove) error {
 		return errMoveEvicted
 	}
 	return err
+}
+
+// poolHadLoss reports whether a PG of a pool has ever been given up or revived.
+func (c *Client) poolHadLoss(pool uint32) bool {
+	cluster, isReal := c.cfg.Cluster.(*netCluster)
+	isInPool := func(l clustermap.Loss) bool { return l.PG.Pool == pool }
+	return isReal && slices.ContainsFunc(cluster.cfg.Maps.OSDMap().Losses, isInPool)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// An older copy of a PG may have missed truncations. Its objects then hold data past the ends of their files, which
-// would show in the hole as soon as such a file grows.
+// An older copy of a PG may have missed truncations, and moves to another pool. Its objects then hold data that is no
+// part of their files, and that would show in a hole as soon as such a file grows or moves back.
 
 // survivor is a data object that a closed PG still has.
 type survivor struct {
@@ -22,6 +22,8 @@ type survivor struct {
 	size    uint64
 	proper  uint64 // the most that belongs to its file
 	version wire.Version
+
+	passedOver bool
 }
 
 // survivorsByFile takes about 150 bytes for each object.
@@ -46,7 +48,10 @@ func (l *live) cutSurvivors(ctx context.Context, prog Progress, rep *OnlineRepor
 		return err
 	}
 	// Another repair may reopen the PG meanwhile. A write then shows in the sizes below, or changes the version.
-	if err := each(ctx, found.all(), l.readVersion); err != nil {
+	err = each(ctx, found.all(), func(ctx context.Context, s *survivor) error {
+		return l.tolerate(l.readVersion(ctx, s), s, rep)
+	})
+	if err != nil {
 		return err
 	}
 	if found, err = l.tooLong(ctx, prog, found); err != nil {
@@ -57,19 +62,32 @@ func (l *live) cutSurvivors(ctx context.Context, prog Progress, rep *OnlineRepor
 		keep = keepAlso(keep, row)
 	}
 	return each(ctx, found.all(), func(ctx context.Context, s *survivor) error {
-		err := l.change(ctx, mds.ObjectOp{Obj: s.object, Ops: s.cutSteps(), Keep: keep})
+		if s.passedOver {
+			return nil
+		}
+		if err := l.change(ctx, mds.ObjectOp{Obj: s.object, Ops: s.cutSteps(), Keep: keep}); err != nil {
+			return l.tolerate(err, s, rep)
+		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		switch {
-		case err == nil:
-			rep.CutObjects++
-		case errors.Is(err, syscall.EIO): // its shards are lost, which must not keep the other objects closed
-			rep.Left = append(rep.Left, fmt.Sprintf("object %v has data past the end of its file, and cannot be read", s.object))
-		case !errors.Is(err, syscall.ERANGE) && !errors.Is(err, syscall.ENOENT):
-			return err
-		}
+		rep.CutObjects++
 		return nil
 	})
+}
+
+// tolerate passes over an object that has changed or gone meanwhile. It does the same to one whose shards are lost,
+// which must not keep the other objects closed, and reports that one. It returns any other error.
+func (l *live) tolerate(err error, s *survivor, rep *OnlineReport) error {
+	switch {
+	case errors.Is(err, syscall.EIO):
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		rep.Left = append(rep.Left, fmt.Sprintf("object %v has data past the end of its file, and cannot be read", s.object))
+	case !errors.Is(err, syscall.ERANGE) && !errors.Is(err, syscall.ENOENT):
+		return err
+	}
+	s.passedOver = true
+	return nil
 }
 
 func (s *survivor) cutSteps() []wire.ObjOp {
@@ -82,10 +100,14 @@ func (s *survivor) cutSteps() []wire.ObjOp {
 
 func (l *live) readVersion(ctx context.Context, s *survivor) error {
 	errno, res, err := l.doOp(ctx, mds.ObjectOp{Obj: s.object, Ops: []wire.ObjOp{{Kind: wire.ObjStat}}})
-	if err == nil && errno == 0 { // else the version stays zero, and the cut is refused
-		s.version = res[0].Version
+	if err == nil && errno != 0 {
+		err = syscall.Errno(errno)
 	}
-	return err
+	if err != nil {
+		return fmt.Errorf("stat %v: %w", s.object, err)
+	}
+	s.version = res[0].Version
+	return nil
 }
 
 func (l *live) listSurvivors(ctx context.Context, prog Progress) (survivorsByFile, error) {
@@ -119,27 +141,45 @@ func (l *live) tooLong(ctx context.Context, prog Progress, found survivorsByFile
 	if len(found) == 0 {
 		return found, nil
 	}
+	pools := l.dataPools()
 	inv, err := l.takeInventory(ctx, prog, func(_ context.Context, _ *inventory, _ place, rec *mds.DentryRecord, _ bool) (bool, error) {
-		return isHomeOf(rec, syscall.S_IFREG) && found[copyID{rec.Ino, rec.Inode.Pool}] != nil, nil
+		hasSurvivors := func(pool uint32) bool { return found[copyID{rec.Ino, pool}] != nil }
+		return isHomeOf(rec, syscall.S_IFREG) && slices.ContainsFunc(pools, hasSurvivors), nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	longest := map[copyID]*mds.InodeRecord{}
-	for _, rec := range inv.records { // a file that is being renamed between ranks may have two
-		if file := (copyID{rec.Ino, rec.Inode.Pool}); longest[file] == nil || mayReach(rec.Inode) > mayReach(longest[file]) {
-			longest[file] = rec.Inode
-		}
+	records := map[wire.Ino][]*mds.InodeRecord{} // a file that is being renamed between ranks may have two
+	for _, rec := range inv.records {
+		records[rec.Ino] = append(records[rec.Ino], rec.Inode)
 	}
 	long := survivorsByFile{}
-	for file, in := range longest {
-		for _, s := range found[file] {
-			if s.proper = mds.LayoutOf(in).Below(s.index, mayReach(in)); s.size > s.proper {
+	for file, survivors := range found {
+		for _, s := range survivors {
+			s.proper = 0
+			for _, in := range records[file.ino] {
+				s.proper = max(s.proper, l.properBytes(in, s))
+			}
+			if len(records[file.ino]) > 0 && s.size > s.proper {
 				long[file] = append(long[file], s)
 			}
 		}
 	}
 	return long, nil
+}
+
+// properBytes returns how much of an object must stay for a file.
+func (l *live) properBytes(in *mds.InodeRecord, s *survivor) uint64 {
+	switch layout := mds.LayoutOf(in); {
+	case s.object.Pool == layout.Pool:
+		return layout.Below(s.index, mayReach(in))
+	case s.object.Pool == mds.OtherPoolOf(in): // the rank removes it, unless the move succeeds
+		return s.size
+	case l.losses.cover(wire.DataObject(layout.Pool, in.Ino, s.index)): // it may be all that is left of those bytes
+		return s.size
+	default:
+		return 0
+	}
 }
 
 // mayReach is how far a file's objects may have data, also of a writer or for a truncation that is in progress.

@@ -24,6 +24,8 @@ const (
 	objectsPerFile = 16
 	// pageObjects limits the indexes of one listing, and so its memory, while the file has no large holes.
 	pageObjects = 4096
+	// allIndexes is the most objects that a file can have.
+	allIndexes = 1 << 32
 )
 
 // copier copies the objects of one file.
@@ -47,25 +49,35 @@ func newCopier(m *Move, g poolmove.Grant) *copier {
 
 // copyAll returns when the target has the file's data and nothing else, and all of it was read back.
 func (c *copier) copyAll(ctx context.Context) error {
-	err := c.eachObject(ctx, c.Pool, func(ctx context.Context, o wire.ListedObject) error {
-		_, err := c.call(ctx, c.Pool, o.Index, wire.ObjOp{Kind: wire.ObjRemove}) // a lost journal has left it
-		return err
-	})
-	if err != nil {
+	_, end := c.grant.Layout.Objects(0, c.grant.Size)
+	if err := c.clearTarget(ctx, end); err != nil {
 		return err
 	}
 	if data := c.grant.Inline; len(data) > 0 {
 		return c.admitted(ctx, uint64(len(data)), func() error { return c.store(ctx, 0, []wire.ObjOp{objio.Write(0, data)}) })
 	}
-	return c.eachObject(ctx, c.grant.Layout.Pool, c.copyObject)
+	return c.eachObject(ctx, c.grant.Layout.Pool, end, pageObjects, c.copyObject)
 }
 
-// eachObject visits those of the file in one pool, several at a time. It returns when no visit is running.
-func (c *copier) eachObject(ctx context.Context, pool uint32, visit func(context.Context, wire.ListedObject) error) error {
+// clearTarget removes the objects that a lost journal or an older copy of a PG has left. It looks past the file's
+// end only if there may be some, since that asks every PG.
+func (c *copier) clearTarget(ctx context.Context, end uint64) error {
+	span := uint64(pageObjects)
+	if c.Leftovers {
+		end, span = allIndexes, allIndexes
+	}
+	return c.eachObject(ctx, c.Pool, end, span, func(ctx context.Context, o wire.ListedObject) error {
+		_, err := c.call(ctx, c.Pool, o.Index, wire.ObjOp{Kind: wire.ObjRemove})
+		return err
+	})
+}
+
+// eachObject visits those of the file in one pool whose index is below end, several at a time. Its first listing
+// covers span indexes. It returns when no visit is running.
+func (c *copier) eachObject(ctx context.Context, pool uint32, end, span uint64, visit func(context.Context, wire.ListedObject) error) error {
 	visits, ctx := errgroup.WithContext(ctx)
 	visits.SetLimit(objectsPerFile)
-	from, end := c.grant.Layout.Objects(0, c.grant.Size)
-	for span := uint64(pageObjects); from < end; {
+	for from := uint64(0); from < end; {
 		to := min(end, from+span)
 		page, err := c.list(ctx, pool, from, to)
 		if err != nil {

@@ -44,6 +44,9 @@ type Link struct {
 	Owner    wire.Instance // as which OSDs writes
 	OSDs     snapio.Objecter
 	Validity time.Duration // of its sessions
+	// Leftovers says that the target may have objects of the file past its end: the file may once have been
+	// longer, and the client's map has a loss in the target.
+	Leftovers bool
 }
 
 // Asker sends a step to the file's rank, and returns the value of the reply.
