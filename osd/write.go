@@ -165,7 +165,7 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	p.queueOf(name).uncommitted++
 	p.scrubs.Written(name)
 	var before coder.Before
-	hadLoss := p.lostCount.Counts(name)
+	marks := p.lostCount.Counts(name)
 	if e.Changes() {
 		before = p.coder.Changing(name)
 		e.Muts = p.objects.WithHistory(name, e.Version, e.Muts, p.progress())
@@ -179,7 +179,7 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	p.sender.Trim(t)
 	p.log.Submit(t)
 	p.coder.Changed(name, before)
-	p.lostCount.Changed(name, hadLoss)
+	p.lostCount.Changed(name, marks)
 	p.touch()
 }
 

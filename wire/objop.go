@@ -30,7 +30,7 @@ const (
 	ObjOmapClear                          //
 	ObjAssertVersion                      // AssertN: ERANGE when the object's version differs
 	ObjCmpXattr                           // Key, Data: ECANCELED when different; absent equals empty
-	ObjExtents                            // Off, Len → the parts that hold data, in Data (PutExtents), and Size
+	ObjExtents                            // Off, Len → the parts that hold data, in Data (PutExtents), and Size; More if it was revived
 	ObjDamage                             // Off, Len: in transactions of a store only: nobody may see these bytes any more
 	ObjOmapDamage                         // Keys: likewise: what these keys of the omap had cannot be read
 	ObjList                               // Off, Len (indexes), Max → the data objects of a file, in Data (ListObjects)

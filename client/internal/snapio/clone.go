@@ -143,9 +143,13 @@ func (c *cloneOp) planCopy() ([]wire.ObjOp, error) {
 		return nil, err
 	}
 	data, ops := r.Ops[1].Data, []wire.ObjOp{{Kind: wire.ObjCreate, Excl: true}}
-	for i, e := range extents[:min(len(extents), wire.MaxObjOps-1)] {
+	if r.Ops[0].More { // the origin is from an older copy of its PG, so the clone stays on the list of damage
+		ops = append(ops, wire.ObjOp{Kind: wire.ObjMarkLost, Excl: true})
+	}
+	room := wire.MaxObjOps - len(ops)
+	for i, e := range extents[:min(len(extents), room)] {
 		end := min(e.Off+e.Len, uint64(len(data)))
-		if i == wire.MaxObjOps-2 { // further holes are filled
+		if i == room-1 { // further holes are filled
 			end = uint64(len(data))
 		}
 		ops = append(ops, objio.Write(e.Off, data[min(e.Off, end):end]))

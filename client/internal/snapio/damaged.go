@@ -26,15 +26,15 @@ func (c *cloneOp) planDamagedCopy() ([]wire.ObjOp, error) {
 		if err != nil {
 			return nil, err
 		}
-		return c.copyAround(i, lost)
+		return c.copyAround(i, lost, r.Ops[0].More)
 	}
 	return nil, syscall.EIO
 }
 
 // copyAround marks all bytes of the new object as lost, and then writes those that an origin still has.
-func (c *cloneOp) copyAround(origin int, lost []wire.Extent) ([]wire.ObjOp, error) {
+func (c *cloneOp) copyAround(origin int, lost []wire.Extent, revived bool) ([]wire.ObjOp, error) {
 	size := c.provided(origin, c.index)
-	steps := []wire.ObjOp{{Kind: wire.ObjCreate, Excl: true}, {Kind: wire.ObjMarkLost, Off: size, Len: size}}
+	steps := []wire.ObjOp{{Kind: wire.ObjCreate, Excl: true}, {Kind: wire.ObjMarkLost, Off: size, Len: size, Excl: revived}}
 	readable := lostdata.Holes(lost, size)
 	if len(steps)+len(readable) > wire.MaxObjOps {
 		return nil, syscall.EIO

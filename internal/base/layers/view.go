@@ -107,6 +107,16 @@ func (v *View) extents(off, end uint64) []wire.Extent {
 	}).Within(off, end-off)
 }
 
+// revived reports whether some of the view's bytes are from an older copy of the PG.
+func (v *View) revived() bool {
+	for name := range v.pieces(0, v.Size()) {
+		if _, marked := v.store.Xattr(name, lostdata.RevivedXattr); marked {
+			return true
+		}
+	}
+	return false
+}
+
 func (v *View) read(off, end uint64) ([]byte, error) {
 	data := make([]byte, end-off)
 	for name, e := range v.pieces(off, end) {
@@ -253,6 +263,7 @@ func (v *View) Run(ops []wire.ObjOp, other wire.SnapID) (errno uint32, results [
 			r.Size, r.Allocated = v.Size(), v.Allocated()
 		case wire.ObjExtents:
 			r.Size, r.Data = v.Size(), wire.PutExtents(v.extents(off, end))
+			r.More = v.revived()
 		case wire.ObjGetXattrs:
 			r.Pairs = v.sources[0].Xattrs
 		case wire.ObjOmapGet:

@@ -1,5 +1,6 @@
 // Package lostcount counts, on the primary of a PG that may have had a loss, the objects that still
-// have lost data. It walks the PG once, and corrects the count with each later change.
+// have lost data, and those with data of an older copy. It walks the PG once, and corrects the counts
+// with each later change.
 package lostcount
 
 import (
@@ -16,12 +17,16 @@ type Objects interface {
 	Prefetch(name string)
 	List(after string, max int) []wire.ObjVersion
 	LostWithinSize(name string) bool
+	Revived(name string) bool
 }
 
 // Disk runs work outside the core, and then calls then in a step unless the interval has ended.
 type Disk interface {
 	Read(class sched.Class, work, then func())
 }
+
+// Marks counts objects by their marks.
+type Marks struct{ lost, revived int }
 
 // Counter is that of one PG.
 type Counter struct {
@@ -30,7 +35,7 @@ type Counter struct {
 
 	begun, ended bool
 	cursor       string // the last name that the walk has passed
-	count        uint64
+	count        Marks
 }
 
 // New returns a counter that has not begun.
@@ -58,9 +63,7 @@ func (c *Counter) walk() {
 		batch := objects.List(after, batchNames)
 		for _, o := range batch {
 			c.cursor = o.Name
-			if objects.LostWithinSize(o.Name) {
-				c.count++
-			}
+			c.Changed(o.Name, Marks{})
 		}
 		c.ended = len(batch) < batchNames
 		if !c.ended {
@@ -69,23 +72,29 @@ func (c *Counter) walk() {
 	})
 }
 
-// Counts reports whether the count includes an object. Call it before a change, for Changed.
-func (c *Counter) Counts(name string) bool {
-	return (c.ended || c.begun && name <= c.cursor) && c.objects.LostWithinSize(name)
-}
-
-// Changed corrects the count after a change of an object.
-func (c *Counter) Changed(name string, counted bool) {
-	switch counts := c.Counts(name); {
-	case counts && !counted:
-		c.count++
-	case counted && !counts:
-		c.count--
+// Counts returns what an object adds to the counts. Call it before a change, for Changed.
+func (c *Counter) Counts(name string) (m Marks) {
+	if !c.ended && (!c.begun || name > c.cursor) {
+		return m
 	}
+	if c.objects.LostWithinSize(name) {
+		m.lost = 1
+	}
+	if c.objects.Revived(name) {
+		m.revived = 1
+	}
+	return m
 }
 
-// Count is the number of objects so far.
-func (c *Counter) Count() uint64 { return c.count }
+// Changed corrects the counts after a change of an object.
+func (c *Counter) Changed(name string, counted Marks) {
+	counts := c.Counts(name)
+	c.count.lost += counts.lost - counted.lost
+	c.count.revived += counts.revived - counted.revived
+}
 
-// None reports whether the walk has ended, and no object counts.
-func (c *Counter) None() bool { return c.ended && c.count == 0 }
+// Count is the number of objects with lost data so far.
+func (c *Counter) Count() uint64 { return uint64(c.count.lost) }
+
+// None reports whether the walk has ended, and no object has a mark.
+func (c *Counter) None() bool { return c.ended && c.count == Marks{} }

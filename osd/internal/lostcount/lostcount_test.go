@@ -14,6 +14,8 @@ type fakePG struct {
 	names []string
 	lost  map[string]bool
 	next  func()
+
+	revived string
 }
 
 func (p *fakePG) List(after string, limit int) (list []wire.ObjVersion) {
@@ -27,6 +29,7 @@ func (p *fakePG) List(after string, limit int) (list []wire.ObjVersion) {
 func (p *fakePG) Scan(after string, limit int) []wire.ObjVersion { return p.List(after, limit) }
 func (p *fakePG) Prefetch(string)                                {}
 func (p *fakePG) LostWithinSize(name string) bool                { return p.lost[name] }
+func (p *fakePG) Revived(name string) bool                       { return name == p.revived }
 
 func (p *fakePG) Read(_ sched.Class, work, then func()) {
 	work()
@@ -62,5 +65,21 @@ func TestChangesDuringAndAfterTheWalkCountOnce(t *testing.T) {
 		if c.Count() != uint64(want) {
 			t.Errorf("interval %d: counted %d, want %d", interval, c.Count(), want)
 		}
+	}
+}
+
+func TestARevivedObjectIsMarkedButNotLost(t *testing.T) {
+	p := &fakePG{names: []string{"a", "b"}, revived: "b"}
+	c := New(p, p)
+	c.Begin()
+	p.next()
+	if c.None() || c.Count() != 0 {
+		t.Errorf("after the walk: %+v", c.count)
+	}
+	counted := c.Counts("b")
+	p.revived = ""
+	c.Changed("b", counted)
+	if !c.None() {
+		t.Errorf("after the mark was removed: %+v", c.count)
 	}
 }

@@ -202,6 +202,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		}
 		r.Size = x.size
 		if !x.fresh {
+			r.More = x.c.Revived(x.name)
 			r.Data = wire.PutExtents(x.lost.Union(st.Extents(id, x.name)).Within(op.Off, op.Len))
 		}
 	case wire.ObjTrim, wire.ObjAcceptLoss: // the PG plans them, but only if they stand alone

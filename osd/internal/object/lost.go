@@ -34,7 +34,8 @@ func (c *Collection) Revived(name string) bool {
 	return marked
 }
 
-// markLost executes ObjMarkLost. It changes no stored byte. With revived, those bytes may be outdated.
+// markLost executes ObjMarkLost. It changes no stored byte. With revived, those bytes may be outdated, and so
+// may those of an object that the vector creates.
 func (x *exec) markLost(size, end uint64, revived bool) uint32 {
 	if size > end || end > wire.MaxObjectBytes {
 		return EINVAL
@@ -44,7 +45,7 @@ func (x *exec) markLost(size, end uint64, revived bool) uint32 {
 		data = lostdata.Ranges(x.c.store.Extents(x.c.pg, x.name)).Within(0, x.size)
 	}
 	lost := x.lost.Union(lostdata.Holes(data, end))
-	if revived && len(data) > 0 {
+	if revived && (len(data) > 0 || !x.Existed && x.exists) {
 		x.mut(lostdata.RevivedStep())
 	}
 	if size > x.size {
