@@ -132,3 +132,32 @@ func TestAnOSDWhoseShardsAreNeededCannotBeRemoved(t *testing.T) {
 		}
 	}
 }
+
+// Readiness probes dump the PGs only when the stamp has changed.
+func TestShardsStampChangesWithWhatMayStop(t *testing.T) {
+	g := codingStage(t, 3)
+	g.l.identity.ID = 1
+	g.step(Tick{})
+	report := wire.CodingStat{Holders: []wire.OSDID{0, 1}}
+	g.reportCoding(0, wire.CurrentLevel, new(report))
+	for _, c := range []struct {
+		what    string
+		change  func()
+		matters bool
+	}{
+		{"the count ends", func() { report.Counted = true }, true},
+		{"the first object", func() { report.Objects = 1 }, true},
+		{"more data", func() { report.Objects, report.Bytes = 2, 1<<20 }, false},
+		{"another holder", func() { report.Holders = []wire.OSDID{0, 2} }, true},
+		{"a lost shard", func() { report.SpareOSDs-- }, true},
+		{"another leader", func() { g.l.identity.ID++ }, true},
+	} {
+		before := g.l.showShardsStamp()
+		c.change()
+		g.reportCoding(0, wire.CurrentLevel, new(report))
+		if changed := g.l.showShardsStamp() != before; changed != c.matters {
+			t.Errorf("%s: the stamp has changed: %v", c.what, changed)
+		}
+	}
+	g.wantAnswer("shards stamp", "")
+}

@@ -393,6 +393,7 @@ func init() {
 		"mon dump":     func(l *Leader) any { return l.state.Mon },
 
 		"server maintenance": (*Leader).showMaintenance,
+		"shards stamp":       (*Leader).showShardsStamp,
 	}
 }
 

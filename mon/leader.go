@@ -106,12 +106,15 @@ type Leader struct {
 	waiting   map[uint64]request // by proposal
 	inFlight  map[string]uint64  // decisions under way, by what they are about
 	osds      map[wire.OSDID]*osdLife
+	heardOn   map[ConnID][]*osdLife // of each open connection
 	mdss      mdsWatch
 	expiry    *FenceAges
 	usageAt   int64
 	pgStats   map[wire.PGID]wire.PGStat
 	balanceAt int64
 	upAt      int64 // when the first OSD was seen up, for CreateWait; 0: none
+
+	shardChanges uint64 // see showShardsStamp
 
 	nextSpread    int64 // decideSpread waits until then
 	nextPlacement int64 // and decidePlacement
@@ -143,7 +146,7 @@ type request struct {
 func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
 	l := &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
 		expiry: &FenceAges{}, index: newPGIndex(), batcher: newBatcher(), rates: rateShares{pools: map[wire.RateSubject]*ratePools{}},
-		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), pgStats: map[wire.PGID]wire.PGStat{}}
+		osds: map[wire.OSDID]*osdLife{}, heardOn: map[ConnID][]*osdLife{}, mdss: newMDSWatch(now, fresh), pgStats: map[wire.PGID]wire.PGStat{}}
 	l.judge = triage.New(&triageView{leader: l}, set.triage(), now)
 	l.pgs() // this visits all PGs, which no step should
 	return l
@@ -384,11 +387,12 @@ func (l *Leader) isCold() bool {
 }
 
 func (l *Leader) gone(c ConnID) {
-	for _, life := range l.osds {
+	for _, life := range l.heardOn[c] {
 		if life.conn == c {
 			life.conn, life.brokenAt = 0, max(l.now, 1)
 		}
 	}
+	delete(l.heardOn, c)
 	l.mdss.gone(c, l.state.FS)
 }
 

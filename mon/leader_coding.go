@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -21,6 +22,31 @@ func (l *Leader) codingOf(pg wire.PGID) *wire.CodingStat {
 	}
 	report.Counted = report.Counted && s.Interval == l.state.OSD.PGs[pg].Interval
 	return &report
+}
+
+// notePGStat keeps a primary's report.
+func (l *Leader) notePGStat(s wire.PGStat) {
+	if old := l.pgStats[s.PG]; old.Interval != s.Interval || !sameShards(old.Coding, s.Coding) {
+		l.shardChanges++
+	}
+	l.pgStats[s.PG] = s
+}
+
+// sameShards reports whether two reports agree on which OSDs may stop.
+func sameShards(a, b *wire.CodingStat) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Counted == b.Counted && (a.Objects > 0) == (b.Objects > 0) && a.SpareOSDs == b.SpareOSDs && slices.Equal(a.Holders, b.Holders)
+}
+
+// showShardsStamp returns a text that changes whenever "pg dump" may give another answer to the question
+// of sameShards. Each leader and each epoch has its own stamps. An empty stamp promises nothing.
+func (l *Leader) showShardsStamp() any {
+	if l.identity.ID == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%x.%d.%d", l.identity.ID, l.state.OSD.Epoch, l.shardChanges)
 }
 
 // firstCoded returns the first coded PG whose report is incomplete, or matches. It passes over the PGs

@@ -39,6 +39,9 @@ func (l *Leader) life(id wire.OSDID) *osdLife {
 func (l *Leader) heard(id wire.OSDID, i wire.Instance, from ConnID) {
 	o := l.life(id)
 	o.instance = i
+	if o.conn != from && !slices.Contains(l.heardOn[from], o) {
+		l.heardOn[from] = append(l.heardOn[from], o)
+	}
 	o.conn, o.heardAt, o.brokenAt = from, max(l.now, 1), 0
 }
 
@@ -49,16 +52,17 @@ func (l *Leader) stats(m *wire.OSDStats, from ConnID) {
 	l.heard(m.ID, m.Instance, from)
 	l.judge.Heard(l.now, m.Instance, l.state.OSD.OSDs[m.ID].Addr)
 	o := l.life(m.ID)
+	wasFull, wasNear := l.flagsOf(l.state.OSD.OSDs[m.ID])
 	o.total, o.used, o.gone = m.Total, m.Used, m.Gone
 	if m.Logged != 0 {
 		o.logged, o.loggedBy = m.Logged, m.Instance
 	}
 	for _, s := range m.PGs {
 		if _, ok := l.state.OSD.PGs[s.PG]; ok {
-			l.pgStats[s.PG] = s
+			l.notePGStat(s)
 		}
 	}
-	if m.Used/max(m.Total/1000, 1) >= min(l.set.NearFullPct, l.set.FullPct)*10 || l.state.OSD.NearFull {
+	if full, near := l.flagsOf(l.state.OSD.OSDs[m.ID]); full != wasFull || near != wasNear {
 		l.decideFlags() // it visits every OSD
 	}
 }
@@ -160,27 +164,29 @@ func (l *Leader) decideOut() {
 	}
 }
 
-// flags: the fullest OSD decides, for any PG may be on it. Full ends half a percent lower
-// than it begins.
+// flags: the fullest OSD decides, for any PG may be on it.
 func (l *Leader) flags() (full, near bool) {
-	m := l.state.OSD
-	for id, o := range m.OSDs {
-		total, used := o.Total, o.Used
-		if life := l.osds[id]; life != nil && life.total != 0 {
-			total, used = life.total, life.used
-		}
-		if !o.Up || total == 0 {
-			continue
-		}
-		permille := used / max(total/1000, 1)
-		limit := l.set.FullPct * 10
-		if m.Full {
-			limit -= 5
-		}
-		full = full || permille >= limit
-		near = near || permille >= l.set.NearFullPct*10
+	for _, o := range l.state.OSD.OSDs {
+		isFull, isNear := l.flagsOf(o)
+		full, near = full || isFull, near || isNear
 	}
 	return full, near
+}
+
+// flagsOf returns the flags that one OSD calls for. Full ends half a percent lower than it begins.
+func (l *Leader) flagsOf(o clustermap.OSD) (full, near bool) {
+	total, used := o.Total, o.Used
+	if life := l.osds[o.ID]; life != nil && life.total != 0 {
+		total, used = life.total, life.used
+	}
+	if !o.Up || total == 0 {
+		return false, false
+	}
+	permille, limit := used/max(total/1000, 1), l.set.FullPct*10
+	if l.state.OSD.Full {
+		limit -= 5
+	}
+	return permille >= limit, permille >= l.set.NearFullPct*10
 }
 
 // decideFlags acts at once when a flag must change; usage alone waits for decideUsage.

@@ -82,6 +82,7 @@ var monQueries = map[string]wire.Role{
 
 	"auth ca-dependents": wire.RoleAdmin,
 	"server maintenance": wire.RoleAdmin,
+	"shards stamp":       wire.RoleClient,
 }
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.

@@ -16,11 +16,22 @@ type codedPG struct {
 	Coding *wire.CodingStat
 }
 
-func (c *Cluster) codedPGs(ctx context.Context, v view) (rows []codedPG, _ error) {
+// An asker sends a command to the monitors.
+type asker func(words ...string) (json.RawMessage, error)
+
+func (c *Cluster) asker(ctx context.Context) asker {
+	return func(words ...string) (json.RawMessage, error) { return connect.MonCommand(ctx, c.mons, words...) }
+}
+
+func (c *Cluster) codedPGs(ctx context.Context, v view) ([]codedPG, error) {
 	if !v.osd.UsesCoding() {
 		return nil, nil
 	}
-	dump, err := connect.MonCommand(ctx, c.mons, "pg", "dump")
+	return c.asker(ctx).codedPGs()
+}
+
+func (ask asker) codedPGs() (rows []codedPG, _ error) {
+	dump, err := ask("pg", "dump")
 	if err == nil {
 		err = json.Unmarshal(dump, &rows)
 	}

@@ -22,7 +22,7 @@ type Survey struct {
 	voters   []string
 	noLeader *mon.Refused
 	sick     []triage.Finding
-	coded    []codedPG
+	shards   *shardFacts
 }
 
 // Survey asks the monitors.
@@ -39,7 +39,9 @@ func (c *Cluster) Survey(ctx context.Context) (s Survey, err error) {
 	s.OSD = c.mons.OSDMap()
 	s.FS = c.mons.FSMap()
 	s.mon = c.mons.MonMap()
-	s.coded, err = c.codedPGs(ctx, view{osd: s.OSD})
+	if s.shards, err = c.shards.refreshed(s.OSD, c.asker(ctx)); err == nil {
+		c.shards = s.shards
+	}
 	return s, err
 }
 
@@ -57,6 +59,6 @@ func (c *Cluster) JudgeOn(s Survey, servers ...string) (Verdict, error) {
 	} else {
 		reasons = append(reasons, v.quorumReasons(quorum{s.voters, s.Present})...)
 	}
-	reasons = append(reasons, slices.Concat(c.pgs.pgReasons(v), v.rankReasons(s.sick), v.shardReasons(s.coded))...)
+	reasons = append(reasons, slices.Concat(c.pgs.pgReasons(v), v.rankReasons(s.sick), s.shards.shardReasons(v))...)
 	return Verdict{Servers: servers, Safe: len(reasons) == 0, Reasons: reasons}, nil
 }

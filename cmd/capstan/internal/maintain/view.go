@@ -23,9 +23,10 @@ const pollEvery = 500 * time.Millisecond
 
 // Cluster is a connection to the monitors. Its maps follow theirs.
 type Cluster struct {
-	env  *connect.Env
-	mons *monc.Client
-	pgs  pgFacts
+	env    *connect.Env
+	mons   *monc.Client
+	pgs    pgFacts
+	shards *shardFacts // of the last survey
 
 	// Progress, if set, is told what a command waits for, whenever that changes.
 	Progress func(text string)
