@@ -217,8 +217,8 @@ scale-racks: test-binaries # 12 OSDs in three racks grow, split and lose a rack 
 scale-part-%:
 	PARTS=2 PART=$* $(SCALE_RUN) -test.skip TestScale/flood
 
-scale-monitors: # balancing, a failed server and growth on real maps of 100 and 1000 OSDs; 100 000 attachments
-	$(GO) test -vet=off -run '^$$' -bench Site -benchtime 1x -timeout 0 ./mon
+scale-monitors: # the monitors on real maps of 100 to 5000 OSDs; 100 000 attachments
+	$(GO) test -vet=off -run '^$$' -bench 'Site|Life' -benchtime 1x -timeout 0 ./mon
 	$(GO) test -vet=off -run '^$$' -bench Attachments -benchtime 50x ./internal/shell/auth
 
 scale-disks: # scrub, recovery and client latency on emulated disks; the split of a large PG

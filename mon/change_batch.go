@@ -2,7 +2,9 @@ package mon
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,7 +62,7 @@ func (c *Batch) apply(e *edit) error {
 			return refuse(EINVAL, "%v cannot be part of a batch", changes[i])
 		}
 	}
-	inPlace := &edit{old: e.old, osd: e.old.OSD.Next(), base: e.old.OSD}
+	inPlace := &edit{old: e.old, osd: e.old.OSD.Next(), base: e.old.OSD, pgsOn: pgsOfChanges(e.old.OSD, changes)}
 	inPlace.old.OSD = inPlace.osd
 	e.batch = &batchResult{errs: make([]error, len(changes))}
 	for _, pass := range []batchPass{osdPass, pgPass, clientPass} {
@@ -78,6 +80,45 @@ func (c *Batch) apply(e *edit) error {
 		e.osd = inPlace.osd
 	}
 	return nil
+}
+
+// pgsOfChanges finds the PGs of all OSDs that boot or go down, in one pass over the PGs.
+func pgsOfChanges(m *clustermap.OSDMap, changes []Change) map[wire.OSDID][]wire.PGID {
+	pgsOn := map[wire.OSDID][]wire.PGID{}
+	for _, change := range changes {
+		switch c := change.(type) {
+		case *OSDBoot:
+			pgsOn[c.ID] = nil
+		case *OSDDown:
+			pgsOn[c.ID] = nil
+		}
+	}
+	if len(pgsOn) == 0 {
+		return pgsOn
+	}
+	for pg, cfg := range m.PGs {
+		for _, members := range [...][]clustermap.Member{cfg.InSync, cfg.Learners} {
+			for _, mb := range members {
+				if pgs, wanted := pgsOn[mb.ID]; wanted {
+					pgsOn[mb.ID] = append(pgs, pg)
+				}
+			}
+		}
+	}
+	for id, pgs := range pgsOn {
+		slices.SortFunc(pgs, clustermap.ComparePG)
+		pgsOn[id] = slices.Compact(pgs)
+	}
+	return pgsOn
+}
+
+// pgsOf lists the PGs of an OSD that boots or goes down. In a batch, an earlier change may have taken
+// the OSD out of some of them, but cannot have added it to any.
+func (e *edit) pgsOf(id wire.OSDID) []wire.PGID {
+	if e.pgsOn == nil {
+		return pgsOf(e.old.OSD, id)
+	}
+	return e.pgsOn[id]
 }
 
 // Finalize ends an upgrade of the monitors. They then use the changes of protocol level 3 by

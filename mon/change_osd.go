@@ -37,12 +37,14 @@ func (c *OSDBoot) apply(e *edit) error {
 	if e.old.OSD.FenceFloor != 0 && c.Level < wire.Level3 {
 		return refuse(EOPNOTSUPP, "upgrade osd.%d: blocklist entries have expired, and its version would let those instances write", c.ID)
 	}
-	for _, id := range e.old.OSD.OSDIDs() {
-		if e.old.OSD.OSDs[id].UUID == c.UUID && id != c.ID {
-			return refuse(EEXIST, "the store %v belongs to osd.%d", c.UUID, id)
+	old, known := e.old.OSD.OSDs[c.ID]
+	if old.UUID != c.UUID { // no two OSDs have the same store
+		for _, id := range e.old.OSD.OSDIDs() {
+			if e.old.OSD.OSDs[id].UUID == c.UUID {
+				return refuse(EEXIST, "the store %v belongs to osd.%d", c.UUID, id)
+			}
 		}
 	}
-	old, known := e.old.OSD.OSDs[c.ID]
 	if old.RefusesMap && old.UUID == c.UUID { // the numbers of the map may have overtaken those that it has seen
 		return refuse(EPERM, "osd.%d has seen changes that the monitors lack: see `capstan health`", c.ID)
 	}
@@ -73,7 +75,7 @@ func (c *OSDBoot) apply(e *edit) error {
 	if isShort {
 		e.noteFork(me)
 	}
-	for _, pg := range pgsOf(e.old.OSD, c.ID) {
+	for _, pg := range e.pgsOf(c.ID) {
 		cfg := e.old.OSD.PGs[pg]
 		switch {
 		case known && lost != me && (cfg.HasLearner(lost) || cfg.Has(lost)):
@@ -137,7 +139,7 @@ func (c *OSDDown) apply(e *edit) error {
 	o.Up = false
 	m.OSDs[c.ID] = o
 	me := clustermap.Member{ID: c.ID, UUID: o.UUID}
-	for _, pg := range pgsOf(e.old.OSD, c.ID) {
+	for _, pg := range e.pgsOf(c.ID) {
 		cfg := e.old.OSD.PGs[pg]
 		if p, ok := cfg.PrimaryMember(); ok && p == me || cfg.HasLearner(me) {
 			e.configure(pg, cfg.InSync, without(cfg.Learners, me))

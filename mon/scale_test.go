@@ -32,7 +32,8 @@ func TestLargeClusterFillsEvenlyAndRecoversInFewEpochs(t *testing.T) {
 		t.Errorf("%d epochs with %d bytes for %d changes of PGs; %d PGs surveyed in a step", c.epochs, c.deltaBytes, c.changedPGs, c.surveys)
 	}
 	surveys := c.l.index.surveys
-	c.step(Message{Msg: new(siteBoot(5, 3))})
+	c.step(Gone{From: osdConn(5)})
+	c.step(Message{From: osdConn(5), Msg: new(siteBoot(5, 3))})
 	c.settle(second)
 	if c.l.index.surveys-surveys > 300 {
 		t.Errorf("the restart of an OSD with 80 PGs made the leader place %d", c.l.index.surveys-surveys)

@@ -50,9 +50,11 @@ type cost struct {
 	copied                         float64
 	surveys                        uint64 // in one step at most
 	step, apply, applyDelta        time.Duration
+	monitor                        time.Duration // all steps and applied changes
 }
 
-func timed(longest *time.Duration, f func()) {
+// timed returns the CPU time of f, and keeps the longest such time.
+func timed(longest *time.Duration, f func()) time.Duration {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	clock := func() time.Duration {
@@ -64,13 +66,17 @@ func timed(longest *time.Duration, f func()) {
 	}
 	start := clock()
 	f()
-	*longest = max(*longest, clock()-start)
+	took := clock() - start
+	*longest = max(*longest, took)
+	return took
 }
 
 func siteBoot(id wire.OSDID, life int) wire.OSDBoot {
 	return wire.OSDBoot{ID: id, UUID: wire.UUID{1, byte(id), byte(id >> 8)}, Instance: inst(wire.KindOSD, int(id), life),
 		Addr: fmt.Sprintf("10.0.0.%d:%d", id/disksPerHost, 6800+id%disksPerHost), Host: fmt.Sprint("host", id/disksPerHost), Total: diskBytes}
 }
+
+func osdConn(id wire.OSDID) ConnID { return ConnID(id) + 1 }
 
 func newSite(tb testing.TB, hosts int, pgs uint32) *site {
 	c := &site{tb: tb, rng: rand.New(rand.NewPCG(1, 2)), s: Empty(), now: second, bytes: map[wire.PGID]float64{}, used: map[wire.OSDID]float64{},
@@ -109,7 +115,7 @@ func (c *site) account(pg wire.PGID, cfg clustermap.PGConfig, sign float64) {
 func (c *site) step(ev Event) {
 	var eff Effects
 	surveys := c.l.index.surveys
-	timed(&c.cost.step, func() { eff = c.l.Step(c.now, ev) })
+	c.monitor += timed(&c.cost.step, func() { eff = c.l.Step(c.now, ev) })
 	c.surveys = max(c.surveys, c.l.index.surveys-surveys)
 	c.carryOut(eff)
 }
@@ -118,7 +124,7 @@ func (c *site) step(ev Event) {
 func (c *site) carryOut(eff Effects) {
 	for _, p := range eff.Propose {
 		old, err := c.s, error(nil)
-		timed(&c.apply, func() { c.s, err = old.Apply(p.Change) })
+		c.monitor += timed(&c.apply, func() { c.s, err = old.Apply(p.Change) })
 		if c.s.OSD != old.OSD {
 			c.publish(old.OSD)
 		}
@@ -173,7 +179,7 @@ func (c *site) report(pgs []wire.PGID) {
 	}
 	for _, id := range c.s.OSD.OSDIDs() {
 		if o := c.s.OSD.OSDs[id]; !c.dead[id] {
-			c.step(Message{Peer: o.Instance, Level: wire.CurrentLevel, Msg: &wire.OSDStats{ID: id, Instance: o.Instance, Total: diskBytes, Used: uint64(c.used[id]), PGs: stats[id]}})
+			c.step(Message{From: osdConn(id), Peer: o.Instance, Level: wire.CurrentLevel, Msg: &wire.OSDStats{ID: id, Instance: o.Instance, Total: diskBytes, Used: uint64(c.used[id]), PGs: stats[id]}})
 		}
 	}
 }
@@ -252,26 +258,33 @@ func (c *site) fullAt() float64 {
 	return 95 * sum / float64(len(c.used)) / most
 }
 
-// failAndReturn loses host 0 until its data is restored elsewhere, and then starts it again. Its
-// OSDs are reported, and boot, one in each tick.
-func (c *site) failAndReturn() {
-	c.l.set.BalanceWait = 0
-	for id := range wire.OSDID(disksPerHost) {
+// fail loses count OSDs until their data is restored elsewhere. One is reported in each tick.
+func (c *site) fail(first wire.OSDID, count int) {
+	end := first + wire.OSDID(count)
+	for id := first; id < end; id++ {
 		c.dead[id] = true
+		c.step(Gone{From: osdConn(id)})
 	}
-	witness := c.s.OSD.OSDs[disksPerHost]
-	for id := range wire.OSDID(disksPerHost) {
+	witness := c.s.OSD.OSDs[(end/disksPerHost+1)*disksPerHost]
+	for id := first; id < end; id++ {
 		c.step(Message{Peer: witness.Instance, Msg: &wire.OSDFailure{Reporter: witness.ID, Target: id, Instance: c.s.OSD.OSDs[id].Instance, Refused: true}})
 		c.advance()
 	}
 	c.settle(c.l.set.OutAfter + 60*second)
-	c.boot(0, 2)
 }
 
-func (c *site) boot(host, life int) {
-	for id := wire.OSDID(host * disksPerHost); int(id) < (host+1)*disksPerHost; id++ {
+// failAndReturn loses host 0 until its data is restored elsewhere, and then starts it again.
+func (c *site) failAndReturn() {
+	c.l.set.BalanceWait = 0
+	c.fail(0, disksPerHost)
+	c.boot(0, 1, 2)
+}
+
+// boot starts the OSDs of some hosts, one in each tick.
+func (c *site) boot(firstHost, hosts, life int) {
+	for id := wire.OSDID(firstHost * disksPerHost); int(id) < (firstHost+hosts)*disksPerHost; id++ {
 		delete(c.dead, id)
-		c.step(Message{Msg: new(siteBoot(id, life))})
+		c.step(Message{From: osdConn(id), Msg: new(siteBoot(id, life))})
 		c.advance()
 	}
 	c.settle(120 * second)
@@ -282,7 +295,7 @@ func (c *site) boot(host, life int) {
 func (c *site) grow() float64 {
 	hosts, pgs := len(c.s.OSD.OSDs)/disksPerHost, c.s.OSD.Pools[DataPool].PGNum
 	c.s.Servers = &ServerTable{Grow: true}
-	c.boot(hosts, 1)
+	c.boot(hosts, 1, 1)
 	if got := c.s.OSD.Pools[DataPool].PGNum; got != 2*pgs {
 		c.tb.Fatalf("the pool grew from %d to %d PGs", pgs, got)
 	}

@@ -112,7 +112,8 @@ type edit struct {
 	// Within a Batch, old.OSD and osd are the same draft, and base is the map before it.
 	base     *clustermap.OSDMap
 	edited   bool
-	manyDown *bool // remembers old.tooManyDown
+	manyDown *bool                      // remembers old.tooManyDown
+	pgsOn    map[wire.OSDID][]wire.PGID // in base, of the OSDs that boot or go down
 }
 
 // osdMap is the OSDMap to change, one epoch on.
