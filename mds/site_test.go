@@ -236,3 +236,116 @@ func TestDescribingWaitsGrowsLinearly(t *testing.T) {
 		})
 	}
 }
+
+// growAll has all clients open a file, and ask one after the other for a range that covers their own
+// object. It returns the journal entries that the ranges have cost.
+func (s *site) growAll() (ino wire.Ino, entries uint64) {
+	for _, c := range s.clients {
+		c.amend = func(u *wire.CapUpdate) { u.Wanted = wW }
+	}
+	ino = s.openAll(s.clients, "checkpoint", wW)
+	before := s.r.env.Counts.Entries
+	for i, c := range s.clients {
+		end := uint64(i+1) * uint64(s.r.cache.Inode(ino).Rec.ObjectSize)
+		c.update(ino, wire.CapUpdate{Wanted: wW, WantMax: end})
+		s.drain()
+		if shown := c.caps[ino]; shown.MaxSize < end {
+			s.t.Fatalf("client %d has %+v, and wants to write up to %d", i, shown, end)
+		}
+	}
+	return ino, s.r.env.Counts.Entries - before
+}
+
+func TestWritersOfOneFileShareJournalEntries(t *testing.T) {
+	s := newSite(t, checkedClients)
+	ino, entries := s.growAll()
+	if entries > 10 {
+		t.Errorf("the growth of %d ranges has cost %d entries", len(s.clients), entries)
+	}
+	before := s.r.env.Counts.Entries
+	for _, c := range s.clients[1:] {
+		c.drop(ino)
+	}
+	s.drain()
+	s.tick(1e9)
+	s.drain()
+	if entries, left := s.r.env.Counts.Entries-before, s.r.cache.Inode(ino).Rec.Ranges; entries > 2 || len(left) != 1 {
+		t.Errorf("the release of the caps has cost %d entries, and left the ranges %v", entries, left)
+	}
+}
+
+// The last writer's range has grown with that of another writer. It dies with the rank.
+func TestASharedGrowthOfRangesSurvivesAFailover(t *testing.T) {
+	s := newSite(t, checkedClients)
+	ino, _ := s.growAll()
+	rec, last := s.r.cache.Inode(ino).Rec, len(s.clients)-1
+	s.write(wire.DataObject(rec.Pool, ino, uint64(last)), 0, []byte("data"))
+	s.clients[last].gone = true
+	s.clients = s.clients[:last]
+	s.awaitReconnects()
+	for _, c := range s.clients {
+		c.reconnect()
+	}
+	s.drain()
+	s.renewFor(15e9, s.clients)
+	s.evicted(1)
+	if size, want := s.clients[0].stat(ino).Size, uint64(last)*uint64(rec.ObjectSize)+4; size != want {
+		t.Errorf("the file has %d bytes, want %d", size, want)
+	}
+}
+
+// renewFor lets time pass, in which the given clients renew their sessions every second. Each renewal
+// comes with a tick.
+func (s *site) renewFor(ns int64, clients []*client) {
+	for end := s.now + ns; s.now < end; {
+		for _, c := range clients {
+			c.post(0, &wire.Renew{})
+			s.tick(1e9 / int64(len(clients)))
+			s.drain()
+		}
+	}
+}
+
+// The nodes of a rack fall silent one after the other, with caps that the others want.
+func TestLosingARackGrowsLinearly(t *testing.T) {
+	growsLinearly(t, func(s *site) func() {
+		rack, others := s.clients[:len(s.clients)/10], s.clients[len(s.clients)/10:]
+		for _, c := range rack {
+			c.amend = func(u *wire.CapUpdate) { u.Wanted = wW }
+		}
+		ino := s.openAll(rack, "checkpoint", wW)
+		s.renewFor(1e9, s.clients)
+		for _, c := range rack {
+			c.passive = true
+		}
+		return func() {
+			tid := others[0].ask(&wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskAll})
+			s.renewFor(15e9, others)
+			others[0].wait(tid)
+			s.evicted(uint64(len(rack)))
+		}
+	})
+}
+
+func TestQueueForOneLockGrowsLinearly(t *testing.T) {
+	growsLinearly(t, func(s *site) func() {
+		ino := s.openAll(s.clients, "lock", wR)
+		setlk := func(c *client, kind wire.LockType) wire.Tid {
+			return c.ask(&wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: wire.FileLock{Type: kind, Flock: true, Owner: 1, Wait: true}})
+		}
+		return func() {
+			var tids []wire.Tid
+			for _, c := range s.clients {
+				tids = append(tids, setlk(c, wire.LockWrite))
+			}
+			for i, c := range s.clients {
+				s.drain()
+				if rep := c.replies[tids[i]]; rep == nil || rep.Errno != 0 {
+					t.Fatalf("client %d is next, and has the reply %+v", i, rep)
+				}
+				setlk(c, wire.LockUnlock)
+			}
+			s.drain()
+		}
+	})
+}

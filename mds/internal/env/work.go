@@ -12,6 +12,13 @@ const (
 // Work counts n units for the current step.
 func (e *Env) Work(n int) { e.work += n }
 
+// NextScan returns when a periodic scan of n sessions may run again. Every tick and every deadline
+// would otherwise visit all sessions of a large site. A small site has no pause.
+func (e *Env) NextScan(n int) int64 {
+	const group, pauseNs, longestNs = 64, 2e6, 500e6
+	return e.Now + min(int64(n/group)*pauseNs, longestNs)
+}
+
 // StepWork returns the units counted since BeginStep.
 func (e *Env) StepWork() int { return e.work }
 

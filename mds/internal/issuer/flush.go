@@ -74,7 +74,7 @@ func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
 	}
 	v.Sparse = v.Sparse || m.Set&wire.SetSparse != 0
 	turns, before := takesTurns(in, m), turnStamp(in)
-	if !turns && c.Env.State >= clustermap.RankActive { // in client replay, a range may bound a later flush
+	if !turns && !crowded(in) && c.Env.State >= clustermap.RankActive { // in client replay, a range may bound a later flush
 		PruneRanges(in)
 	}
 	e := c.Updates.Begin()

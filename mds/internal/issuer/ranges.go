@@ -19,6 +19,13 @@ import (
 // the client dies. An unused range stays for a moment, so a quick reopen needs no entry.
 // Rec.Ranges is copied on write, because queued replies and the journal's encoder may refer to it.
 
+// crowdRanges is the number of ranges from which a file is crowded. Each entry of a file lists all its
+// ranges, so the writers of a crowded file share entries: their ranges grow together, and their unused
+// ranges end together.
+const crowdRanges = 32
+
+func crowded(in *cache.Inode) bool { return len(in.Rec.Ranges) >= crowdRanges }
+
 // InitRange gives the creator of a file a range, which the entry of the create then includes.
 func InitRange(in *cache.Inode, s *sessions.Session, want caps.Bits) {
 	if in.IsReg() && want&(caps.FileWr|caps.FileBuffer) != 0 {
@@ -37,6 +44,24 @@ func setRange(in *cache.Inode, s *sessions.Session, size uint64) {
 		ranges = append(ranges, record.Range{Session: s.ID(), Max: end})
 	}
 	in.Rec.Ranges, in.Rec.Reach = ranges, max(in.Rec.Reach, end)
+	if crowded(in) {
+		levelRanges(ranges)
+	}
+}
+
+// levelRanges extends all ranges to the largest. A probe searches that far in any case.
+func levelRanges(ranges []record.Range) {
+	end := rangesEnd(ranges)
+	for i := range ranges {
+		ranges[i].Max = end
+	}
+}
+
+func rangesEnd(ranges []record.Range) (end uint64) {
+	for _, g := range ranges {
+		end = max(end, g.Max)
+	}
+	return end
 }
 
 func rangeIndex(in *cache.Inode, s *sessions.Session) int {
@@ -72,10 +97,15 @@ func (c *Caps) ensureRange(s *sessions.Session, in *cache.Inode, rec *caps.Recor
 // growRange works during a revoke too: the write that waits for the range may hold a page that the
 // revoke has to invalidate (Q-e).
 func (c *Caps) growRange(s *sessions.Session, in *cache.Inode, rec *caps.Record, size uint64) {
-	if rec.Issued.Has(caps.FileWr) && size <= wire.MaxFileBytes {
-		c.journalRange(s, in, rec, min(2*(size+1), wire.MaxFileBytes))
-		c.Send(s, in, rec, wire.CapRange, 0)
+	if !rec.Issued.Has(caps.FileWr) || size > wire.MaxFileBytes {
+		return
 	}
+	if end := RangeEnd(in, s); size < end && end <= in.Rec.Reach { // it has grown with another range
+		rec.MaxSize = end
+	} else {
+		c.journalRange(s, in, rec, min(2*(size+1), wire.MaxFileBytes))
+	}
+	c.Send(s, in, rec, wire.CapRange, 0)
 }
 
 // CoverRange gives s, which is about to get Fw, a range for all that it has buffered.

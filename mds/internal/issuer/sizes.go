@@ -148,12 +148,8 @@ func (z *Sizes) probe(in *cache.Inode) {
 	z.probes++
 	z.movedAt = z.Env.Now
 	in.Pin()
-	var limit uint64
-	for _, g := range in.Rec.Ranges {
-		limit = max(limit, g.Max)
-	}
 	truncSeq, certain := in.Rec.TruncSeq, z.dataConfirmed()
-	z.Host.ProbeSize(in, limit, func(size uint64) {
+	z.Host.ProbeSize(in, rangesEnd(in.Rec.Ranges), func(size uint64) {
 		in.SetProbing(false)
 		z.probes--
 		z.movedAt = z.Env.Now

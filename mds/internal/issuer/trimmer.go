@@ -33,10 +33,18 @@ type RangeTrimmer struct {
 
 // Watch has the unused ranges of a file removed once it has rested. After a crash they would pass for
 // those of a dead writer, and move the mtime. That of an empty file stays in any case.
+// A crowded file may never rest, so nothing postpones its turn.
 func (t *RangeTrimmer) Watch(in *cache.Inode) {
-	if in.Rec.Size == 0 || !slices.ContainsFunc(in.Rec.Ranges, unusedIn(in)) {
-		return
+	if crowded(in) {
+		if t.restUntil[in.Ino()] == 0 {
+			t.rest(in)
+		}
+	} else if in.Rec.Size != 0 && slices.ContainsFunc(in.Rec.Ranges, unusedIn(in)) {
+		t.rest(in)
 	}
+}
+
+func (t *RangeTrimmer) rest(in *cache.Inode) {
 	if t.restUntil == nil {
 		t.restUntil = map[wire.Ino]int64{}
 	}

@@ -170,7 +170,9 @@ func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record, trim
 	c.changed(in)
 	if in.Caps.Len() > 0 {
 		// After a failover the range would pass for that of a writer that has died.
-		if RangeEnd(in, s) != 0 && !in.IsStray() && in.Primary() != nil && c.Log.Writable() && c.Subtrees.FrozenBy(in) == nil {
+		if crowded(in) {
+			c.Trimmer.Watch(in)
+		} else if RangeEnd(in, s) != 0 && !in.IsStray() && in.Primary() != nil && c.Log.Writable() && c.Subtrees.FrozenBy(in) == nil {
 			trim(in)
 		}
 		return

@@ -53,6 +53,7 @@ type Recaller struct {
 	recent               decay
 	timer                timer.Timer
 	nextCaps, nextLeases int64
+	nextScan             int64 // of Tick
 }
 
 // progress describes the last RECALL of a session.
@@ -126,6 +127,12 @@ func (r *Recaller) revokeLeases() {
 // Tick recalls caps without pressure: from sessions that have too many or have long been idle.
 func (r *Recaller) Tick() {
 	r.Env.Timers.Stop(&r.timer)
+	if r.Env.Now < r.nextScan {
+		r.Env.TickBy(&r.timer, r.nextScan)
+		return
+	}
+	r.nextScan = r.Env.NextScan(r.Sessions.Len())
+	r.Env.Work(r.Sessions.Len() / 8)
 	maps.DeleteFunc(r.asked, func(s *sessions.Session, _ progress) bool { return s.Ending() })
 	for _, s := range r.Sessions.All() {
 		due := r.Env.Now + 1e9

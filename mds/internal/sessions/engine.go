@@ -90,7 +90,7 @@ func (t *Table) arm(s *Session) {
 	}
 }
 
-func (t *Table) checkAt(at int64) { t.Env.TickBy(&t.timer, at) }
+func (t *Table) checkAt(at int64) { t.Env.TickBy(&t.timer, max(at, t.nextScan)) }
 
 // advance fires the timers of s that are due, and evicts it if it is missing and in somebody's way.
 func (t *Table) advance(s *Session) {
@@ -120,6 +120,7 @@ func (t *Table) Tick() {
 
 func (t *Table) advanceAll() {
 	t.Env.Timers.Stop(&t.timer)
+	t.nextScan = t.Env.NextScan(len(t.order) + len(t.fenced))
 	if t.Len() == 0 {
 		t.checkAt(t.Env.Now + 1e9)
 	}

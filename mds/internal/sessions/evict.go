@@ -98,12 +98,7 @@ func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 	if s == nil || s.Instance != instance || s.State() != Evicting && (!s.Alive() || s.resume == nil) {
 		return
 	}
-	t.Env.Work(len(t.order))
-	for _, other := range t.order {
-		if other.Alive() { // the grant of a file lock has no barrier of its own (K1)
-			t.Send(other, 0, 0, &wire.RenewAck{Barrier: t.Store.Barrier()})
-		}
-	}
+	t.announceBarrier()
 	if s.Alive() {
 		t.shedAndResume(s)
 		return
@@ -111,6 +106,21 @@ func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 	if t.on(s, sessiontable.OnFence) {
 		s.fence = epoch
 		t.advance(s)
+	}
+}
+
+// announceBarrier sends all sessions a new barrier, because the grant of a file lock has no barrier
+// of its own (K1). Evictions that share an epoch share these messages.
+func (t *Table) announceBarrier() {
+	if t.announced == t.Store.Barrier() {
+		return
+	}
+	t.announced = t.Store.Barrier()
+	t.Env.Work(len(t.order))
+	for _, s := range t.order {
+		if s.Alive() {
+			t.Send(s, 0, 0, &wire.RenewAck{Barrier: t.announced})
+		}
 	}
 }
 

@@ -92,6 +92,8 @@ type Table struct {
 	earlyOpens       []OpenRequest
 	evictions        uint64
 	timer, safeTimer timer.Timer
+	nextScan         int64      // timer waits until then
+	announced        wire.Epoch // the last barrier that all sessions were sent
 	missing          []*Session
 	outage           outage
 	quiet            quiet
