@@ -4,7 +4,8 @@
 //	row ── system calls ──▶ mounts ──▶ rank ──▶ OSDs
 //	                          └── counters, CPU, memory ──▶ results ──▶ table and verdict
 //
-// Only counted costs can fail a row. Times are printed, because they depend on the machine.
+// Only counted costs can fail a row, except in `sessions`. Times are printed, because they depend on the
+// machine.
 //
 // `make scale` and `make scale-short` run TestScale. Start at rows_test.go, then
 // bench_test.go and verdict_test.go.
@@ -61,10 +62,13 @@
 // real-time priority for the bystander and the rank, as if they had hosts of their own. That last
 // case is closest to a real cluster.
 //
-// The row `sessions` takes 200, 2000 and 10 000 sessions of the Go library through a job and a
-// failover, 1000 in each process. `SESSIONS=200,2000` chooses other sizes. It prints what each event
-// costs the rank, and fails if anybody is evicted, or if the work for each session more than doubles.
-// The journal of a shared file is not judged: each of its entries lists the ranges of all writers.
+// The row `sessions` takes 200, 2000 and 10 000 sessions of the Go library through the life of a job, in
+// ten processes, on one rank and on four. `SESSIONS=200,2000` and `RANKS=1` choose other sizes. The
+// library has no call for locks, so the nodes queue for the lock with new sessions of the package below it.
+// The row prints what each event costs all ranks together. It fails if a live node is evicted, or if CPU
+// time, work, journal or memory grow over one and a half times as fast as the sessions. Only the journal
+// of a shared file may grow with their square, because each entry lists the ranges of all writers. The
+// gate's short form is mds/site_test.go, which counts work.
 //
 // To add a row, write a function that builds its subject at size `n` and calls `measure` for each
 // operation, and list it in `integration/scale/rows_test.go`.
