@@ -28,7 +28,7 @@ func (o *OSD) List(id wire.PGID, after string, max int) (objs []wire.PGObject, m
 			head, _ := o.store.Xattr(id, n.Name, layers.HeadXattr)
 			lost := p.coder.Lost(n.Name) || p.objects.LostWithinSize(n.Name)
 			objs = append(objs, wire.PGObject{Name: n.Name, Size: st.Size, Layers: string(head), Lost: lost, Damage: p.damageOf(n.Name),
-				Unchecked: p.coder.Unchecked(n.Name)})
+				Unchecked: p.coder.Unchecked(n.Name), Version: st.Version})
 		}
 	}
 	return objs, len(names) == max, p.pgNum, nil

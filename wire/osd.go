@@ -550,6 +550,8 @@ type PGObject struct {
 	Damage   Damage `wire:"optional,4"`
 	// Unchecked says that it may lack shards of which the primary knows nothing yet. ObjUnreadable finds out.
 	Unchecked bool `wire:"optional,7"`
+	// Version is that of its last change. Zero says nothing.
+	Version Version `wire:"optional,7"`
 }
 
 // PGListed answers PGList, sorted by name, with the newest state, committed or not. Errno:
