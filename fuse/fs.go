@@ -24,6 +24,7 @@ type fileSystem struct {
 	fhs                handles
 	places             places
 	aliases            *aliases
+	onePass            *onePass
 	unlocker           unlocker // the fileSystem itself, unless seedBugs wraps it
 	dev                *device
 	watches            bool // threads can be looked at: see thread.Watchable
@@ -155,6 +156,7 @@ func (fs *fileSystem) follow(p place, e *client.Entry, thread uint32) {
 func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *client.Entry) {
 	fs.fillEntry(out, e)
 	fs.idmap.shown(place{dir, name}, e.Ino)
+	fs.onePass.shown(place{dir, name})
 	fs.aliases.lookedUp(place{dir, name}, out.NodeId, e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR)
 	if name == "." && dir == fs.places.top {
 		out.NodeId, out.Generation = dir, 0

@@ -39,7 +39,7 @@ func IgnoredOptions(list string) (notes []string) {
 func FixedOptions(list string) (fixed []string) {
 	for _, option := range SplitOptions(list) {
 		switch key, _, _ := strings.Cut(option, "="); key {
-		case "name_cache", "no_name_cache", "no_thread_boost", "lazyio", "cache_root_acl", "no_cache_root_acl", "no_rw_cache", "fsname", "dirsync", "idmap", "noidmap", "batch", "ino32":
+		case "name_cache", "no_name_cache", "no_thread_boost", "lazyio", "cache_root_acl", "no_cache_root_acl", "no_rw_cache", "fsname", "dirsync", "idmap", "noidmap", "batch", "ino32", "one_pass":
 			fixed = append(fixed, option)
 		}
 	}

@@ -31,6 +31,7 @@ type options struct {
 	batch      bool
 	inotify    bool
 	ino32      bool
+	onePass    bool     // one_pass
 	labels     []string // SELinux contexts, as given
 }
 
@@ -85,6 +86,8 @@ func parseOptions(list []string) (options, error) {
 				o.batch = true
 			case "ino32":
 				o.ino32 = true
+			case "one_pass":
+				o.onePass = true
 			case "inotify":
 				o.inotify = true
 			case "cache_root_acl", "no_cache_root_acl":

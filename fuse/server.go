@@ -236,6 +236,9 @@ func (s *Server) attach(o options) *notifier {
 		s.log.Info().Msg("idmapped mounts of this mount need Linux 6.12")
 	}
 	s.fs.aliases = newAliases(s.dev.protocol, o)
+	if o.onePass {
+		s.fs.onePass = &onePass{drop: s.dev.dropName, log: s.log}
+	}
 	s.dev.arrivals.fhs = &s.fs.fhs
 	s.fs.c.SetCloseDrain(s.fs.drainAllReleases)
 	s.granted = s.dev.protocol.flags &^ fuse.CAP_WRITEBACK_CACHE // offered, never taken

@@ -24,12 +24,13 @@ type pathArgs struct {
 	first, count int    // count 0: all from first on
 	flag         string // whose value is a path too
 	otherwise    string // the path if there is no argument
+	onePass      bool   // the verb walks a tree by descriptors, and so needs no name twice
 }
 
 // onMounts has the verbs that work through a mount. With --direct they get one of their own.
 var onMounts = map[string]pathArgs{
-	"du":            {otherwise: "/"},
-	"find":          {otherwise: "/"},
+	"du":            {otherwise: "/", onePass: true},
+	"find":          {otherwise: "/", onePass: true},
 	"undelete":      {flag: "to"},
 	"quota on":      {},
 	"quota off":     {},
@@ -83,7 +84,7 @@ func withOwnMount(cmd *cobra.Command, paths pathArgs) {
 		if !*isDirect || len(args) == 0 {
 			return adviseDirect(run(cmd, args), args)
 		}
-		m, err := startOwnMount(cmd)
+		m, err := startOwnMount(cmd, paths.onePass)
 		if err != nil {
 			return err
 		}
@@ -124,7 +125,7 @@ func beginsOnMount(path string) bool {
 	return err == nil
 }
 
-func startOwnMount(cmd *cobra.Command) (*direct.Mount, error) {
+func startOwnMount(cmd *cobra.Command, onePass bool) (*direct.Mount, error) {
 	f := confFlags{path: cmd.Flag("conf").Value.String()}
 	env, err := f.tool()
 	if err != nil {
@@ -133,6 +134,9 @@ func startOwnMount(cmd *cobra.Command) (*direct.Mount, error) {
 	root := "/"
 	if key := auth.IdentityOf(env.Net); key != nil {
 		root = key.Path
+	}
+	if onePass {
+		return direct.Start(cmd.Context(), conf.Find(f.path), root, "one_pass")
 	}
 	return direct.Start(cmd.Context(), conf.Find(f.path), root)
 }

@@ -35,15 +35,15 @@ type Mount struct {
 	log     bytes.Buffer // is read after the end
 }
 
-// Start mounts with a configuration whose key reaches root.
-func Start(ctx context.Context, conf, root string) (*Mount, error) {
+// Start mounts with a configuration whose key reaches root. The options are those of -o.
+func Start(ctx context.Context, conf, root string, options ...string) (*Mount, error) {
 	dir, err := os.MkdirTemp("", name)
 	if err != nil {
 		return nil, err
 	}
 	m := &Mount{root: path.Clean("/" + root), ended: make(chan error, 1)}
 	if m.point, err = filepath.EvalSymlinks(dir); err == nil {
-		err = m.spawn(conf)
+		err = m.spawn(conf, options)
 	}
 	if err == nil {
 		err = m.await(ctx)
@@ -55,12 +55,13 @@ func Start(ctx context.Context, conf, root string) (*Mount, error) {
 }
 
 // spawn starts a process that Ctrl-C does not reach, and that unmounts when this one dies.
-func (m *Mount) spawn(conf string) error {
+func (m *Mount) spawn(conf string, options []string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, "mount", "--foreground", "--conf", conf, "--log-level", "error", "-o", "fsname="+name, m.point)
+	list := strings.Join(append([]string{"fsname=" + name}, options...), ",")
+	cmd := exec.Command(self, "mount", "--foreground", "--conf", conf, "--log-level", "error", "-o", list, m.point)
 	cmd.Stderr = &m.log
 	cmd.WaitDelay = time.Second // its helpers inherit the pipe
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
