@@ -28,12 +28,18 @@ type record struct {
 const (
 	recordBytes = 16
 	mergeBytes  = 8 << 10 // the least buffer for a run; more runs take several passes
+
+	// A sorter takes its limit only when it has much to sort. Until then a run has leastRunBytes, or the
+	// share 1/runGrowth of the runs before it, and a merge reads at most mostMergeBytes of a run at a time.
+	leastRunBytes  = 2 << 20
+	runGrowth      = 64
+	mostMergeBytes = 64 << 10
 )
 
 // run is a sorted part of the tape.
 type run struct{ start, end int64 }
 
-// New returns a sorter that takes about limit bytes of memory, which must be below 2 GiB.
+// New returns a sorter that takes up to about limit bytes of memory, which must be below 2 GiB.
 func New(limit int, space *Space) *Sorter {
 	return &Sorter{limit: limit, tape: tape{limit: min(limit, ioBytes), space: space}}
 }
@@ -43,10 +49,14 @@ func (s *Sorter) Add(key uint64, value []byte) error {
 	start := len(s.buf)
 	s.buf, s.n = append(s.buf, value...), s.n+1
 	s.records = append(s.records, record{key, uint32(start), uint32(len(s.buf))})
-	if len(s.buf)+recordBytes*len(s.records) >= s.limit {
+	if len(s.buf)+recordBytes*len(s.records) >= s.runBytes() {
 		return s.spill()
 	}
 	return nil
+}
+
+func (s *Sorter) runBytes() int {
+	return int(min(int64(s.limit), max(leastRunBytes, s.tape.size()/runGrowth)))
 }
 
 // Len counts the records.
@@ -101,7 +111,7 @@ func (s *Sorter) Drain(fn func(key uint64, value []byte) error) error {
 func (s *Sorter) merge(runs []run, fn func(uint64, []byte) error) error {
 	var open cursors
 	for _, r := range runs {
-		if c := s.tape.read(r.start, r.end, s.limit/len(runs), true); c.next() {
+		if c := s.tape.read(r.start, r.end, min(s.limit/len(runs), mostMergeBytes), true); c.next() {
 			heap.Push(&open, c)
 		}
 	}

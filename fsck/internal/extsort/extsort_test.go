@@ -79,3 +79,19 @@ func TestMissingDirectoryIsReported(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestASmallSortTakesLittleOfALargeLimit(t *testing.T) {
+	s := New(64<<20, &Space{})
+	value := make([]byte, 1000)
+	for key := range uint64(10_000) {
+		if err := s.Add(key, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if held := cap(s.buf); held > 2*leastRunBytes {
+		t.Errorf("it holds %d bytes", held)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
