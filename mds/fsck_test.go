@@ -95,6 +95,9 @@ func init() {
 		if rep.Readings > 1 {
 			out = append(out, fmt.Sprintf("%d readings until nothing was found", rep.Readings))
 		}
+		if rep.Rechecked > 0 {
+			out = append(out, fmt.Sprintf("%d findings were rechecked", rep.Rechecked))
+		}
 		for _, f := range rep.Findings {
 			out = append(out, f.Text())
 		}

@@ -33,6 +33,8 @@ rank that is marked damaged.
 PATH names a directory from the file system's root, such as /home/ann. Only that subtree
 is then read, and the output says what was left out. Temporary files go to $TMPDIR.
 
+With --state, the same command resumes a check that was interrupted.
+
 Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if docs {
@@ -53,6 +55,7 @@ Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 	cmd.Flags().StringVar(&opt.UndoPath, "undo-log", "", "new `file` for the undo log (default capstan-fsck-DATE.undo)")
 	cmd.Flags().StringVar(&opt.Undo, "undo", "", "revert a repair from its undo `file`")
 	cmd.Flags().StringVar(&memory, "memory", "", "use at most this `size` of memory (default half of the host's)")
+	cmd.Flags().StringVar(&opt.StateDir, "state", "", "save progress in this `directory`, and resume from there")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&docs, "docs", false, "print the finding codes as Markdown")
 	exclusive(cmd, "--undo takes a repair back", "undo", "repair")
@@ -133,6 +136,11 @@ func printFsck(out io.Writer, rep *walk.Report) error {
 			left++
 		}
 		if _, err := fmt.Fprintln(out, printable.Escape(rep.Findings[i].Text())); err != nil {
+			return err
+		}
+	}
+	if rep.Reused > 0 {
+		if _, err := fmt.Fprintf(out, "resumed: %d unchanged objects were not read again\n", rep.Reused); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,9 @@
 //	list metadata ─▶ read directories, index ─▶ list data ─▶ fsck.Sieve ─▶ Check
 //	     └── the journals are copied all the while (follow.go) ──▶
 //
+// listed.go takes unchanged objects from the state of an interrupted check. passes.go and recheck.go
+// tell damage from work in progress.
+//
 // subtree.go reads one subtree instead, and namespace.go looks up single names and paths.
 //
 // The damage commands (docs/internals/damage.md) rest on inventory.go and snapfiles.go: hurt.go lists

@@ -75,8 +75,8 @@ type journals struct {
 	cancel    context.CancelFunc
 }
 
-// followJournals returns once it has read all journals to their ends. If the ranks are live, it goes
-// on until stop, and calls fail if it cannot.
+// followJournals returns once it has read all journals to their ends. It goes on until stop, and calls
+// fail if it cannot. So a reading learns at once that a daemon has taken a rank that was down.
 func followJournals(ctx context.Context, o Objects, p fsck.Params, ranks []wire.Rank, s *scratch, fail func(error)) (*journals, error) {
 	j := &journals{heads: make([]journal.Header, len(ranks)), ends: make([]journal.Pos, len(ranks))}
 	ctx, j.cancel = context.WithCancel(ctx)
@@ -92,7 +92,7 @@ func followJournals(ctx context.Context, o Objects, p fsck.Params, ranks []wire.
 			err := f.catchUp(ctx)
 			errs[i], j.heads[i], j.ends[i] = err, f.tail.head, f.tail.cursor.Mark().Pos
 			begun.Done()
-			if err == nil && f.tail.live {
+			if err == nil {
 				if err := f.keepUp(ctx); err != nil {
 					fail(err)
 				}

@@ -117,28 +117,34 @@ func (inv *inventory) read(ctx context.Context, l *live, prog Progress, keep sel
 	return cmp.Or(err, failure)
 }
 
-func (inv *inventory) readObjects(ctx context.Context, l *live, prog Progress, keep selector) error {
-	err := l.Objects.List(ctx, l.p.MetaPool, func(objs []wire.PGObject, done, total int) {
+func (inv *inventory) readObjects(ctx context.Context, l *live, prog Progress, keep selector) (err error) {
+	listed := newListedObjects(inv.meta, l.state, &extsort.Space{})
+	defer func() { err = errors.Join(err, listed.close()) }()
+	var failure error
+	err = l.Objects.List(ctx, l.p.MetaPool, func(objs []wire.PGObject, done, total int) {
 		inv.mu.Lock()
 		defer inv.mu.Unlock()
 		for _, o := range objs {
 			switch kind, n, _ := mds.MetaObject(o.Name); {
 			case kind == mds.MetaDir && !headOf(o).Removed:
 				inv.dirs = append(inv.dirs, wire.Ino(n))
+				failure = cmp.Or(failure, listed.add(o))
 			case kind == mds.MetaIndex && o.Damage == wire.Undamaged:
 				inv.indexes = append(inv.indexes, n)
 			}
 		}
 		prog("listing metadata", done, total)
 	})
-	if err != nil {
+	if err := cmp.Or(err, failure); err != nil {
 		return err
 	}
 	slices.Sort(inv.dirs)
 	slices.Sort(inv.indexes)
 	done := 0
-	return each(ctx, inv.dirs, func(ctx context.Context, dir wire.Ino) error {
-		err := inv.meta.pages(ctx, mds.DirObjectName(dir), func(p page) error { return inv.takePage(ctx, dir, p, keep) })
+	return listed.each(ctx, func(ctx context.Context, object string, pages pageReader) error {
+		_, number, _ := mds.MetaObject(object)
+		dir := wire.Ino(number)
+		err := pages(func(p page) error { return inv.takePage(ctx, dir, p, keep) })
 		inv.mu.Lock()
 		defer inv.mu.Unlock()
 		done++

@@ -104,3 +104,11 @@ func BenchmarkCheck(b *testing.B) {
 		})
 	}
 }
+
+func TestPagesOfLargeRecordsHaveFewerKeys(t *testing.T) {
+	for size, want := range map[int]uint32{100: pageKeys, 4 << 10: 127, 1 << 20: 1} {
+		if got := keysAfter(slices.Repeat([]wire.KV{{Key: "k", Val: make([]byte, size)}}, 8)); got != want {
+			t.Errorf("%d keys follow records of %d bytes, want %d", got, size, want)
+		}
+	}
+}

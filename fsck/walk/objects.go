@@ -6,11 +6,27 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/internal/base/checkstate"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 const pageKeys = 2048 // of one read of a directory
+
+// A dentry with inline data has over 4 KiB, and all readers hold a page at once. So the first page of an
+// object is short, and the others get as many keys as fill pageBytes.
+const (
+	firstPageKeys = 256
+	pageBytes     = 512 << 10
+)
+
+func keysAfter(pairs []wire.KV) uint32 {
+	bytes := 1
+	for _, kv := range pairs {
+		bytes += len(kv.Key) + len(kv.Val)
+	}
+	return uint32(min(max(len(pairs)*pageBytes/bytes, 1), pageKeys))
+}
 
 // metaPool reads the objects of the metadata pool.
 type metaPool struct {
@@ -46,11 +62,23 @@ type page struct {
 // pages reads an object page by page. The pages show different moments, as the objects do: the
 // journal's records are newer than what moved between them. A damaged key has an empty value.
 func (p metaPool) pages(ctx context.Context, name string, fn func(page) error) error {
-	for from := ""; ; {
-		ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: pageKeys, Excl: true}}
+	return p.savePages(ctx, name, nil, fn)
+}
+
+// savePages is pages that also saves the object, unless state is nil.
+func (p metaPool) savePages(ctx context.Context, name string, state *checkstate.State, fn func(page) error) error {
+	var saved *checkstate.Copy
+	if state != nil {
+		saved = state.Copy(name)
+	}
+	for from, keys := "", uint32(firstPageKeys); ; {
+		ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: keys, Excl: true}}
 		got := page{first: from == ""}
 		if got.first {
 			ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
+		}
+		if saved != nil {
+			ops = append(ops, wire.ObjOp{Kind: wire.ObjStat})
 		}
 		res, err := p.do(ctx, name, ops...)
 		if err != nil || res == nil && got.first {
@@ -64,10 +92,16 @@ func (p metaPool) pages(ctx context.Context, name string, fn func(page) error) e
 			got.xattrs = res[1].Pairs
 		}
 		n := len(got.pairs)
-		if err := fn(got); err != nil || !res[0].More || n == 0 || got.pairs[n-1].Key == from {
+		last := !res[0].More || n == 0 || got.pairs[n-1].Key == from
+		if saved != nil {
+			if err := saved.Add(checkstate.Page{First: got.first, Xattrs: got.xattrs, Pairs: got.pairs}, res[len(res)-1].Version, last); err != nil {
+				return fmt.Errorf("save %s: %w", name, err)
+			}
+		}
+		if err := fn(got); err != nil || last {
 			return err
 		}
-		from = got.pairs[n-1].Key
+		from, keys = got.pairs[n-1].Key, keysAfter(got.pairs)
 	}
 }
 

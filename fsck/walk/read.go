@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/fsck"
 	"github.com/capstan-fs/capstan/fsck/internal/extsort"
+	"github.com/capstan-fs/capstan/internal/base/checkstate"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
@@ -39,6 +40,13 @@ type source struct {
 	space  *extsort.Space       // counts the temporary files; may be nil
 	// unreadable collects the objects that a reading has gone past. If it is nil, they end the reading.
 	unreadable map[string]error
+
+	state    *checkstate.State // of a check that can be resumed; may be nil
+	skipData bool              // the data pools are not listed
+	// conclude, if set, gets the model while the journals are still being followed.
+	conclude func(context.Context, *reading, *fsck.Model) error
+	// review, if set, is the last step of judge's conclude.
+	review func(context.Context, *reading, *fsck.Model, []fsck.Finding) error
 }
 
 // reading is one pass over the objects.
@@ -48,6 +56,8 @@ type reading struct {
 	scratch  *scratch
 	journals *journals
 	fail     context.CancelCauseFunc
+	failure  func() error // the first that fail was called with
+	reused   int          // objects that were taken from the state
 
 	mu    sync.Mutex // guards sieve and prog
 	sieve *fsck.Sieve
@@ -82,51 +92,74 @@ func read(ctx context.Context, from source) (m *fsck.Model, lives []life, err er
 			intact = append(intact, of.Rank)
 		}
 	}
-	if err := r.gather(ctx, intact, tree); err != nil {
+	following, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	r.fail = fail
+	r.failure = func() error { return context.Cause(following) }
+	if r.journals, err = followJournals(following, r.o, r.p, intact, r.scratch, r.fail); err != nil {
 		return nil, nil, err
+	}
+	defer func() { err = errors.Join(err, r.journals.close()) }()
+	if err := r.gather(following, tree); err != nil {
+		return nil, nil, err
+	}
+	if r.review == nil {
+		r.journals.stop()
 	}
 	for i, rank := range intact {
 		if !r.p.Runs(rank) {
 			lives = append(lives, life{rank, r.journals.heads[i].Inc})
 		}
 	}
-	m, err = r.sieve.Finish(salvaged)
-	return m, lives, err
+	if m, err = r.sieve.Finish(salvaged); err != nil || r.conclude == nil {
+		return m, lives, err
+	}
+	return m, lives, r.conclude(ctx, r, m)
 }
 
-// gather gives the sieve all facts. It follows the journals from before the first object is listed
+// gather gives the sieve all facts. The journals are followed from before the first object is listed
 // until after the last is read.
-func (r *reading) gather(ctx context.Context, ranks []wire.Rank, tree *subtree) (err error) {
-	ctx, r.fail = context.WithCancelCause(ctx)
-	defer r.fail(nil)
-	if r.journals, err = followJournals(ctx, r.o, r.p, ranks, r.scratch, r.fail); err != nil {
-		return err
-	}
+func (r *reading) gather(ctx context.Context, tree *subtree) (err error) {
 	if tree != nil {
 		err = tree.read(ctx)
 	} else {
 		err = r.readPools(ctx)
 	}
 	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
+		return context.Cause(ctx)
 	}
-	return errors.Join(err, r.journals.close())
+	return err
 }
 
-func (r *reading) readPools(ctx context.Context) (err error) {
+func (r *reading) readPools(ctx context.Context) error {
 	for i, f := range r.journals.followers {
 		r.sieve.Expire(f.tail.rank, r.journals.heads[i].Expire.Pos) // what is trimmed later is no leftover
 	}
 	if err := r.journals.drain(ctx, r.prog, r.sieve.Entry); err != nil { // damage should show early
 		return err
 	}
-	names := r.scratch.spool()
-	defer func() { err = errors.Join(err, names.Close()) }()
+	if err := r.readMetadata(ctx); err != nil {
+		return err
+	}
+	if !r.skipData {
+		if err := r.listData(ctx); err != nil {
+			return err
+		}
+	}
+	if err := r.journals.advance(ctx); err != nil {
+		return err
+	}
+	return r.journals.drain(ctx, r.prog, r.sieve.Entry)
+}
+
+func (r *reading) readMetadata(ctx context.Context) (err error) {
+	listed := newListedObjects(r.meta, r.state, r.scratch.space)
+	defer func() { err = errors.Join(err, listed.close()) }()
 	err = r.list(ctx, "listing metadata", r.p.MetaPool, func(ob wire.PGObject) error {
 		r.sieve.MetaObject(ob.Name)
 		switch kind, n, rank := mds.MetaObject(ob.Name); {
 		case kind == mds.MetaDir || kind == mds.MetaIndex:
-			return names.Add(0, []byte(ob.Name))
+			return listed.add(ob)
 		case kind == mds.MetaJournal && !r.p.Runs(rank):
 			return r.checkReached(rank, n)
 		}
@@ -136,20 +169,22 @@ func (r *reading) readPools(ctx context.Context) (err error) {
 		return err
 	}
 	done := 0
-	err = inParallel(ctx, names, func(ctx context.Context, _ uint64, name string) error {
-		err := r.meta.pages(ctx, name, func(p page) error { return r.takePage(name, p) })
+	err = listed.each(ctx, func(_ context.Context, name string, pages pageReader) error {
+		err := pages(func(p page) error { return r.takePage(name, p) })
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if errors.Is(err, syscall.EIO) && r.unreadable != nil {
 			r.unreadable[name], err = err, nil
 		}
 		done++
-		r.prog("reading directories", done, names.Len())
+		r.prog("reading directories", done, listed.count)
 		return err
 	})
-	if err != nil {
-		return err
-	}
+	r.reused = listed.reused
+	return err
+}
+
+func (r *reading) listData(ctx context.Context) error {
 	for _, pool := range append([]uint32{r.p.DataPool}, r.p.AddedPools...) {
 		err := r.list(ctx, "listing data", pool, func(ob wire.PGObject) error {
 			r.sieve.DataIn(pool, ob.Name, ob.Size)
@@ -159,11 +194,7 @@ func (r *reading) readPools(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := r.journals.advance(ctx); err != nil {
-		return err
-	}
-	r.journals.stop()
-	return r.journals.drain(ctx, r.prog, r.sieve.Entry)
+	return nil
 }
 
 // list passes the objects of a pool to fn, until that or the sieve fails.
@@ -182,11 +213,11 @@ func (r *reading) list(ctx context.Context, what string, pool uint32, fn func(wi
 	return cmp.Or(err, ctx.Err())
 }
 
-// inParallel drains a spool, and calls fn for several records at a time.
-func inParallel(ctx context.Context, s *extsort.Spool, fn func(ctx context.Context, key uint64, value string) error) error {
+// inParallel calls fn for several of the records that drain yields at a time.
+func inParallel(ctx context.Context, drain func(func(uint64, []byte) error) error, fn func(ctx context.Context, key uint64, value string) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
-	err := s.Drain(func(key uint64, b []byte) error {
+	err := drain(func(key uint64, b []byte) error {
 		value := string(b)
 		g.Go(func() error { return fn(ctx, key, value) })
 		return ctx.Err()

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fsck"
-	"github.com/capstan-fs/capstan/fsck/internal/extsort"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
@@ -33,6 +31,9 @@ type Report struct {
 	Path      string   `json:"path,omitempty"`      // of the subtree, if only that was checked
 	Unchecked []string `json:"unchecked,omitempty"` // what was left out then
 	Snapshots int      `json:"snapshots"`           // including deleted ones that still take space
+
+	Reused    int `json:"reused,omitempty"`    // objects that an interrupted run had read
+	Rechecked int `json:"rechecked,omitempty"` // findings that were confirmed or dropped without another reading
 }
 
 // Exit statuses, those of fsck(8).
@@ -60,7 +61,7 @@ func (r *Report) Exit() int {
 }
 
 const (
-	liveReadings = 3           // a finding of a living rank counts when as many readings in a row have it
+	liveReadings = 3           // a finding that no recheck settles counts when as many readings in a row have it
 	livePause    = time.Second // between them: clients send sizes within a second
 	restarts     = 10          // of one reading that a rank's change or haste spoiled
 )
@@ -77,7 +78,17 @@ func CheckSubtree(ctx context.Context, o Objects, p fsck.Params, dir string, pro
 	if err != nil {
 		return nil, err
 	}
+	if r, ok := o.(resumable); ok {
+		l.state = r.CheckState()
+	}
 	rep, err := checkLive(ctx, l, p, dir, liveReadings, prog)
+	if !p.Live && errors.Is(err, ErrMoved) { // the check began in the middle of a failover
+		p.Live = true
+		if rep, err = CheckSubtree(ctx, o, p, dir, prog); err == nil {
+			rep.Restarts++
+		}
+		return rep, err
+	}
 	if err != nil || rep.Path != "" {
 		return rep, err
 	}
@@ -89,46 +100,6 @@ func CheckSubtree(ctx context.Context, o Objects, p fsck.Params, dir string, pro
 	return rep, nil
 }
 
-// checkLive reports what so many readings agree on. If no rank runs, one is enough.
-func checkLive(ctx context.Context, o Objects, p fsck.Params, dir string, readings int, prog Progress) (*Report, error) {
-	if !path.IsAbs(dir) {
-		return nil, fmt.Errorf("fsck: the path %q must begin with /, the root of the file system", dir)
-	}
-	rep := &Report{Live: p.Live, Findings: []fsck.Finding{}}
-	if dir = path.Clean(dir); dir != "/" {
-		rep.Path, rep.Unchecked = dir, fsck.Unchecked
-	}
-	lost, err := markedLost(ctx, o, p)
-	if err != nil {
-		return nil, fmt.Errorf("fsck: %w", err)
-	}
-	p.JournalLost = p.JournalLost || len(lost) > 0
-	from := source{o: o, p: p, prog: prog, path: rep.Path, space: &extsort.Space{}}
-	for {
-		if prog != nil && rep.Readings > 0 {
-			note := fmt.Sprintf("pass %d, to confirm %d findings: ", rep.Readings+1, len(rep.Findings))
-			from.prog = func(what string, done, total int) { prog(note+what, done, total) }
-		}
-		_, found, sum, err := judge(ctx, from, &rep.Restarts)
-		if err != nil {
-			return nil, err
-		}
-		rep.Readings++
-		rep.Sum, rep.TempBytes = sum, from.space.Peak()
-		if rep.Readings == 1 {
-			rep.Findings = append(rep.Findings, found...)
-		} else {
-			rep.Findings = both(rep.Findings, found)
-		}
-		if len(rep.Findings) == 0 || !p.Live || rep.Readings == readings {
-			return rep, nil
-		}
-		if err := pause(ctx, livePause); err != nil {
-			return nil, err
-		}
-	}
-}
-
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
@@ -138,24 +109,20 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// both keeps those of b that a has too.
-func both(a, b []fsck.Finding) []fsck.Finding {
-	had := map[string]bool{}
-	for i := range a {
-		had[a[i].Key()] = true
-	}
-	out := []fsck.Finding{}
-	for _, f := range b {
-		if had[f.Key()] {
-			out = append(out, f)
-		}
-	}
-	return out
-}
-
 // judge is one reading. A journal that cannot be read is a finding. It adds its restarts to count.
 func judge(ctx context.Context, from source, count *int) (m *fsck.Model, found []fsck.Finding, sum fsck.Sum, err error) {
 	from.unreadable = map[string]error{}
+	from.conclude = func(ctx context.Context, r *reading, m *fsck.Model) error {
+		found = nil
+		for _, name := range slices.Sorted(maps.Keys(from.unreadable)) {
+			found = append(found, fsck.OfObject(fsck.ObjectUnreadable, name, from.unreadable[name].Error()))
+		}
+		found = append(found, fsck.Detach(m.Check())...)
+		if from.review == nil {
+			return nil
+		}
+		return from.review(ctx, r, m, found)
+	}
 	m, _, err = readSteadily(ctx, from, count)
 	var dam *damage
 	switch {
@@ -165,10 +132,7 @@ func judge(ctx context.Context, from source, count *int) (m *fsck.Model, found [
 	case err != nil:
 		return nil, nil, sum, fmt.Errorf("fsck: %w", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(from.unreadable)) {
-		found = append(found, fsck.OfObject(fsck.ObjectUnreadable, name, from.unreadable[name].Error()))
-	}
-	return m, append(found, fsck.Detach(m.Check())...), m.Sum(), nil
+	return m, found, m.Sum(), nil
 }
 
 // RepairOptions of a repair.

@@ -43,7 +43,7 @@ func copyTree(t *testing.T, s *synthetic) *tree {
 			return nil
 		}))
 	}))
-	j, err := followJournals(t.Context(), s, syntheticParams, []wire.Rank{0}, &scratch{space: &extsort.Space{}}, nil)
+	j, err := followJournals(t.Context(), s, syntheticParams, []wire.Rank{0}, &scratch{space: &extsort.Space{}}, func(err error) { t.Error(err) })
 	must(err)
 	must(j.drain(t.Context(), func(string, int, int) {}, func(_ wire.Rank, e *mds.EntryRecord) error {
 		x.entries = append(x.entries, e)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/fsck"
+	"github.com/capstan-fs/capstan/internal/base/checkstate"
 	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
@@ -32,9 +33,10 @@ type live struct {
 	Objects
 	full   SnapshotObjects // nil if Objects is none
 	p      fsck.Params
-	table  *mds.Snapshots // as of the beginning
-	losses losses         // all of the OSDMap, in a repair
-	names  *namespace     // for the paths of snapshots; nil until one is needed
+	table  *mds.Snapshots    // as of the beginning
+	losses losses            // all of the OSDMap, in a repair
+	names  *namespace        // for the paths of snapshots; nil until one is needed
+	state  *checkstate.State // of a check that can be resumed; nil in every repair
 
 	mu      sync.Mutex
 	lacking map[wire.SnapID]int // how many more layers were named by objects than were listed
@@ -156,7 +158,11 @@ func (l *live) check(ctx context.Context, prog Progress, gaps *snapshotGaps) (fo
 	damage, previous := map[wire.SnapID]error{}, map[wire.Ino]wire.SnapID{}
 	for i, row := range l.table.Rows() {
 		if row.State == wire.SnapLive {
-			if damage[row.ID] = l.checkTree(row, previous[row.Root]); damage[row.ID] == nil {
+			var err error
+			if damage[row.ID], err = l.checkTreeOnce(row, previous[row.Root]); err != nil {
+				return nil, err
+			}
+			if damage[row.ID] == nil {
 				previous[row.Root] = row.ID
 			}
 		}
@@ -262,6 +268,17 @@ func (l *live) change(ctx context.Context, op mds.ObjectOp) error {
 		return fmt.Errorf("%v %v: %w", op.Ops[len(op.Ops)-1].Kind, op.Obj, err)
 	}
 	return nil
+}
+
+// checkTreeOnce passes over a snapshot that an interrupted run has found sound.
+func (l *live) checkTreeOnce(row *wire.Snapshot, earlier wire.SnapID) (damage, err error) {
+	if l.state != nil && l.state.WasSound(row.ID) {
+		return nil, nil
+	}
+	if damage = l.checkTree(row, earlier); damage != nil || l.state == nil {
+		return damage, nil
+	}
+	return nil, l.state.MarkSound(row.ID)
 }
 
 // checkTree reads a snapshot, except for the directories that are as in a sound earlier one.

@@ -135,7 +135,7 @@ func (t *subtree) descend(ctx context.Context) error {
 		}
 		level := t.next
 		t.next = t.scratch.spool()
-		if err := errors.Join(inParallel(ctx, level, t.readInode), level.Close()); err != nil {
+		if err := errors.Join(inParallel(ctx, level.Drain, t.readInode), level.Close()); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package walk
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -25,8 +26,10 @@ type synthetic struct {
 	dirs    int
 	journal *os.File
 	keep    func(ino wire.Ino) bool // whether the index has an entry; nil: always
+	append  func(*mds.EntryRecord)  // to the journal
 
 	requests, lists atomic.Int64
+	end             atomic.Int64 // of the journal
 }
 
 const (
@@ -51,8 +54,10 @@ func newSynthetic(tb testing.TB, dirs int) *synthetic {
 				tb.Fatal(err)
 			}
 			w.Done(off)
+			s.end.Store(int64(off) + int64(len(b)))
 		}
 	}
+	s.append = add
 	add(mds.SegmentHead(wire.FirstFreeIno+1<<36, 2<<40))
 	for i := 0; i < dirs; i += 10 {
 		e, h := &mds.EntryRecord{}, s.header(i)
@@ -210,16 +215,15 @@ func (s *synthetic) Do(_ context.Context, obj wire.ObjectID, ops []wire.ObjOp) (
 		res[0].Data = journal.Header{Inc: 1}.Encode()
 		return 0, res, nil
 	case mds.MetaJournal:
-		b := make([]byte, op.Len)
-		got, _ := s.journal.ReadAt(b, int64(n*journal.ObjectBytes+op.Off)) // short at its end
-		res[0].Data = b[:got]
-		return 0, res, nil
+		var err error
+		res[0].Data, err = io.ReadAll(io.NewSectionReader(s.journal, int64(n*journal.ObjectBytes+op.Off), int64(op.Len))) // short at its end
+		return 0, res, err
 	case mds.MetaIndex:
 		pairs = s.index(n, op.Keys)
 	default:
 		var h *mds.HeaderRecord
 		h, pairs = s.directory(wire.Ino(n), op)
-		if len(ops) > 1 {
+		if len(ops) > 1 && ops[1].Kind == wire.ObjGetXattrs {
 			res[1].Pairs = []wire.KV{{Key: mds.HeaderXattr, Val: mds.EncodeRecord(h)}}
 		}
 	}

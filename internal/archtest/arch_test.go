@@ -40,8 +40,8 @@ var allowed = map[string][]string{
 		"internal/triage", "internal/tolerance",
 	},
 	"internal/tolerance": {"clustermap", "crush", "wire"},
-	"internal/triage":    {"wire"},                                                                     // outside mon, since health reads its findings
-	"fsck":               {"mds", "journal", "wire", "internal/base/owners", "internal/base/lostdata"}, // mds: the records of a rank's objects
+	"internal/triage":    {"wire"},                                                                                              // outside mon, since health reads its findings
+	"fsck":               {"fsck/internal/recheck", "mds", "journal", "wire", "internal/base/owners", "internal/base/lostdata"}, // mds: the records of a rank's objects
 
 	"msgr":     {"wire"},
 	"monc":     {"clustermap", "msgr", "wire", "internal/shell/auth/keyring"}, // the line to the monitors that daemons and clients share
@@ -51,7 +51,8 @@ var allowed = map[string][]string{
 
 	"fsck/internal/extsort": {},
 	"fsck/internal/guess":   {"mds", "wire", "internal/base/xattr"},
-	"fsck/walk":             {"fsck", "fsck/internal/extsort", "fsck/internal/guess", "mds", "journal", "internal/rankjournal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
+	"fsck/internal/recheck": {"mds", "wire"},
+	"fsck/walk":             {"fsck", "fsck/internal/extsort", "fsck/internal/guess", "fsck/internal/recheck", "mds", "journal", "internal/rankjournal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server": { // journal: it does the core's I/O on the rank's journal objects
 		"mds/internal/env", "mds/internal/fairshare", "mds/internal/locksvc", "mds/internal/objio", "mds/internal/snaptable",
 		"internal/shell/access", "mds", "mds/balancer", "objecter",

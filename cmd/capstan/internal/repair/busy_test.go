@@ -122,7 +122,7 @@ func (pt *fixture) checkStalled(path string, stall func(*stalledStore) error) *w
 	if err != nil {
 		pt.Fatal(err)
 	}
-	if rep.Restarts > 0 || rep.Readings > 1 || len(rep.Findings) > 0 {
+	if rep.Restarts > 0 || rep.Readings > 1 || rep.Rechecked > 0 || len(rep.Findings) > 0 {
 		pt.Errorf("%s: %d restarts and %d readings found:\n%s", path, rep.Restarts, rep.Readings, texts(rep))
 	}
 	return rep

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path"
 	"slices"
 	"time"
 
@@ -33,6 +34,7 @@ type FsckOptions struct {
 
 	Path        string // the directory to check, from the file system's root; "": everything
 	MemoryBytes int64  // 0: no limit
+	StateDir    string // lets a check of everything resume; "": none
 }
 
 // fsckRank is the rank that holds the root. The other ranks are checked along with it.
@@ -46,6 +48,9 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 	}
 	if opt.Path != "" && (opt.Repair || opt.Undo != "") {
 		return nil, 0, errors.New("--repair and --undo take no path: a repair must see the whole file system")
+	}
+	if opt.StateDir != "" && (opt.Repair || opt.Undo != "" || path.Clean("/"+opt.Path) != "/") {
+		return nil, 0, errors.New("--state is only for a check of the whole file system: a repair or a subtree is always read afresh")
 	}
 	s, p, err := openStore(ctx, e)
 	if err != nil {
@@ -94,7 +99,7 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 			err = clearDamaged(ctx, m, rep)
 		}
 	default:
-		rep, err = walk.CheckSubtree(ctx, s, p, cmp.Or(opt.Path, "/"), opt.Progress)
+		rep, err = s.check(ctx, p, opt)
 		if osd, awaited := firstAwaited(m.OSDMap()); awaited && err == nil && opt.Warn != nil {
 			opt.Warn(fmt.Sprintf("osd.%d may have newer data than the running OSDs, so files that this check calls lost or "+
 				"damaged may be whole. Remove none before you have ended the warning PG_UNCONFIRMED of `capstan health`", osd))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/base/checkstate"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -22,6 +23,8 @@ type objectStore struct {
 
 	restarted   []formerHolder
 	needsAllPGs bool // operations do not wait long for OSDs that are down
+
+	state *checkstate.State // of --state; may be nil
 }
 
 // Do implements walk.Objects.
