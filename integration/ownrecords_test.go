@@ -210,3 +210,25 @@ func TestNoRestoreOrMirrorWritesIntoAnotherMount(t *testing.T) {
 		sh(t, mnt, "grep -qx new shared/f")
 	}
 }
+
+func TestNoRollbackMovesOrDeletesInAnotherMount(t *testing.T) {
+	c := harness.Up(t)
+	mnt := c.Mount()
+	sh(t, mnt, `mkdir -p project/data/before bare/data shared; echo old | tee project/data/before/f >project/file
+		mkdir project/.snap/s; mv project/data/before project/data/after; echo newer >project/file
+		mkdir shared/after; echo new >shared/after/f; cp -p project/file single; cp -p single bare/file`)
+	for from, to := range map[string]string{"/shared": "/project/data", "/single": "/project/file"} {
+		must(t, unix.Mount(mnt+from, mnt+to, "", unix.MS_BIND, ""))
+		t.Cleanup(func() { must(t, unix.Unmount(mnt+to, 0)) })
+	}
+	for _, command := range [][]string{
+		{"snap", "restore", mnt + "/project/.snap/s"},
+		{"snap", "restore", mnt + "/project/.snap/s/data"},
+		{"snap", "restore", "--no-backup", mnt + "/project/.snap/s"},
+		{"copy", "--delete", mnt + "/project/.snap/s", mnt + "/project"},
+		{"copy", "--delete", mnt + "/bare", mnt + "/project"},
+	} {
+		refusesFor(t, c, "is mounted here", command...)
+		sh(t, mnt, `grep -qx new shared/after/f; test "$(ls -A shared)" = after; grep -qx newer single`)
+	}
+}

@@ -194,28 +194,38 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 	})
 }
 
+// The limits of holdsSeveralOwners. A listing tells which entries are directories, so files cost little.
+const (
+	sampledEntries     = 100_000
+	sampledDirectories = 256
+	sampledParents     = 32
+)
+
 // holdsSeveralOwners samples the directories of two levels. The removal reports what cannot be read.
 func holdsSeveralOwners(path string) bool {
 	owners := map[[2]uint32]bool{}
-	for _, name := range sampleDirectories(path, owners) {
-		sampleDirectories(path+"/"+name, owners)
+	names := sampleDirectories(path, owners)
+	for _, name := range names[:min(len(names), sampledParents)] {
+		if len(owners) == 1 {
+			sampleDirectories(path+"/"+name, owners)
+		}
 	}
 	return len(owners) > 1
 }
 
 // sampleDirectories returns the subdirectories among the first entries of a directory, and notes their owners.
 func sampleDirectories(path string, owners map[[2]uint32]bool) (names []string) {
-	const sample = 32
 	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return nil
 	}
-	entries, _ := dir.Readdir(sample)
+	entries, _ := dir.ReadDir(sampledEntries)
 	if dir.Close() != nil {
 		return nil
 	}
 	for _, e := range entries {
-		if st, ok := e.Sys().(*syscall.Stat_t); ok && e.IsDir() {
+		var st syscall.Stat_t
+		if e.IsDir() && len(names) < sampledDirectories && syscall.Lstat(path+"/"+e.Name(), &st) == nil {
 			owners[[2]uint32{st.Uid, st.Gid}] = true
 			names = append(names, e.Name())
 		}

@@ -52,6 +52,9 @@ func parseListing(buffer []byte) (entries []treewalk.Entry) {
 // ErrSymlink refuses a path with a symbolic link in it.
 var ErrSymlink = errors.New("it is a symbolic link, which is not followed: give the path without one")
 
+// ErrOtherMount follows a mountpoint that a command leaves alone.
+var ErrOtherMount = errors.New("another file system is mounted here")
+
 // OpenDir opens a directory by a path that has no symbolic link.
 func OpenDir(path string) (*Node, error) {
 	if path == "" {
@@ -79,13 +82,22 @@ func (n *Node) OpenBelow(names []string) (*Node, error) {
 }
 
 // Descend opens the directory that some names lead to.
-func (n *Node) Descend(names []string) (*Node, error) {
+func (n *Node) Descend(names []string) (*Node, error) { return n.descend(names, false) }
+
+// DescendInMount is Descend for a caller that relies on a snapshot of n, which has nothing of other mounts.
+func (n *Node) DescendInMount(names []string) (*Node, error) { return n.descend(names, true) }
+
+func (n *Node) descend(names []string, inMount bool) (*Node, error) {
 	if len(names) == 0 {
 		return OpenAt(unix.AT_FDCWD, n.ProcPath(), unix.O_PATH|unix.O_DIRECTORY, 0)
 	}
 	at := n
 	for _, name := range names {
 		next, err := at.Open(name, unix.O_PATH)
+		if err == nil && inMount && next.MountedIn(at) {
+			next.Close()
+			err = ErrOtherMount
+		}
 		if at != n {
 			at.Close()
 		}

@@ -34,6 +34,8 @@ var (
 	// ofWindows matches the names that Windows leaves at the top of a disk.
 	ofWindows     = regexp.MustCompile(`(?i)^\$(recycle\.bin|windows\.~..)$`)
 	ownAssignment = regexp.MustCompile(`(CAPSTAN_[A-Z_]+)=`)
+	laterFlag     = regexp.MustCompile(`\s--`)
+	swallowedFlag = regexp.MustCompile(`\s(--[a-z][-a-z]*)[\s=]`)
 	reference     = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
 	// memorySize matches the values of memoryLimit with which the Go runtime starts.
 	memorySize = regexp.MustCompile(`^(|off|\d{1,18}B?|\d{1,15}KiB|\d{1,12}MiB|\d{1,9}GiB|\d{1,6}TiB)$`)
@@ -138,6 +140,12 @@ func (s Spec) interpret(text string, getenv func(string) string) (Job, []error) 
 	if job.Options, err = splitWords(values[Options]); err != nil {
 		problems = append(problems, fmt.Errorf("%s: %w", Options, err))
 	}
+	for _, word := range job.Options {
+		if flag := swallowedFlag.FindStringSubmatch(word); flag != nil {
+			problems = append(problems, fmt.Errorf("%s: quotes make %s a part of the word %.80q: put a name with an apostrophe "+
+				"into double quotes", Options, flag[1], word))
+		}
+	}
 	job.Options = s.Unit.withAbsolutePaths(job.Options)
 	return job, problems
 }
@@ -159,9 +167,12 @@ func clearBadVariables(values map[string]string) (problems []error) {
 
 // merge returns the value of each name, and the lines that would have no effect or another than meant.
 func (s Spec) merge(settings []setting, getenv func(string) string) (values map[string]string, problems []error) {
-	last := map[string]setting{}
+	last, named := map[string]setting{}, map[string]bool{}
 	for _, set := range settings {
-		if err := s.checkLine(set, last, settings); err != nil {
+		named[set.name] = true
+	}
+	for _, set := range settings {
+		if err := s.checkLine(set, last, named); err != nil {
 			problems = append(problems, fmt.Errorf("line %d: %w", set.line, err))
 		}
 		last[set.name] = set
@@ -200,7 +211,7 @@ func (s Spec) conflicts(set setting, inherited string) bool {
 	return matters && inherited != "" && inherited != set.value && !slices.ContainsFunc(s.Flags, isDefault)
 }
 
-func (s Spec) checkLine(set setting, earlier map[string]setting, all []setting) error {
+func (s Spec) checkLine(set setting, earlier map[string]setting, named map[string]bool) error {
 	known := s.settings()
 	if !slices.Contains(known, set.name) && !ofAnyProgram.MatchString(set.name) && !conf.IsVariable(set.name) && !s.Unit.uses[set.name] {
 		return fmt.Errorf("%s is no setting of this file, which has %s", set.name, strings.Join(known, ", "))
@@ -211,11 +222,11 @@ func (s Spec) checkLine(set setting, earlier map[string]setting, all []setting) 
 	if first, repeated := earlier[set.name]; repeated && first.value != set.value {
 		return fmt.Errorf("%s would replace the value from line %d: set it once", set.name, first.line)
 	}
-	if name := s.swallowedSetting(set, all); name != "" {
+	if name := s.swallowedSetting(set, named); name != "" {
 		return fmt.Errorf("the value of %s contains %s=, which would not be set: give each setting a line of its own, and close "+
 			"each quote", set.name, name)
 	}
-	if ofAnyProgram.MatchString(set.name) && strings.Contains(set.value, " --") {
+	if ofAnyProgram.MatchString(set.name) && laterFlag.MatchString(set.value) {
 		return fmt.Errorf("the value of %s contains a flag, which would have no effect: put flags into %s", set.name, Options)
 	}
 	for _, used := range reference.FindAllStringSubmatch(set.value, -1) {
@@ -228,14 +239,14 @@ func (s Spec) checkLine(set setting, earlier map[string]setting, all []setting) 
 
 // swallowedSetting names a setting that has become a part of another setting's value, or returns "".
 // The name of a directory may look like a setting, as in /lake/DATA_SOURCE=crm or /lake/SOURCE=crm.
-func (s Spec) swallowedSetting(set setting, all []setting) string {
+func (s Spec) swallowedSetting(set setting, named map[string]bool) string {
 	if name := ownAssignment.FindStringSubmatch(set.value); name != nil {
 		return name[1]
 	}
 	isPath := slices.Contains(s.Args, set.name)
 	for _, name := range s.settings() {
 		// The job fails without an argument, so an argument cannot be lost unnoticed.
-		isSet := slices.Contains(s.Args, name) || slices.ContainsFunc(all, func(other setting) bool { return other.name == name })
+		isSet := slices.Contains(s.Args, name) || named[name]
 		parts := strings.Split(set.value, name+"=")
 		for _, before := range parts[:len(parts)-1] {
 			beginsWord := strings.TrimRight(before, " \t\r\n") != before

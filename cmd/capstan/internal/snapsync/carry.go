@@ -227,7 +227,7 @@ func (d *liveDir) schedules() (map[string]wire.SnapSchedule, error) {
 
 // setSchedule sets that of a directory at or below d. One without a period is removed.
 func (d *liveDir) setSchedule(path string, s wire.SnapSchedule) error {
-	n, err := d.Descend(nofollow.Names(path))
+	n, err := d.DescendInMount(nofollow.Names(path))
 	if err != nil {
 		return err
 	}

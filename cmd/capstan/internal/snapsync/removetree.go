@@ -30,8 +30,6 @@ type Removed struct {
 	Failures  uint64 `json:"failures"`
 }
 
-var errOtherMount = errors.New("another file system is mounted here")
-
 // RemoveTree deletes a directory with all below it, and the snapshots and schedules of those directories.
 // It follows no symbolic link, enters no other mount, and goes on after a failure.
 func (c Copier) RemoveTree(ctx context.Context, path string) (Removed, error) {
@@ -151,7 +149,7 @@ func (d *removedDir) Visit(_ int, e treewalk.Entry) treewalk.Dir {
 	}
 	sub, err := d.node.Open(e.Name, unix.O_PATH|unix.O_DIRECTORY)
 	if err == nil && sub.MountedIn(d.node) {
-		err = errOtherMount
+		err = nofollow.ErrOtherMount
 	} else if err == nil {
 		err = d.volumes.Refusal(sub)
 	}

@@ -151,7 +151,7 @@ func (x *restoration) run() error {
 // is the target of a mirror.
 func (x *restoration) promoteTarget(names []string) error {
 	path := filepath.Join(x.at.path, filepath.Join(names...))
-	n, err := x.at.Descend(names)
+	n, err := x.at.DescendInMount(names)
 	if err != nil {
 		return nofollow.Wrap(path, err)
 	}
@@ -211,7 +211,7 @@ func sameQuota(a, b *node) bool {
 // openLive creates the directory if it is missing, except in a dry run. undo takes that back.
 func (x *restoration) openLive() (undo func() error, err error) {
 	below, undo := x.at.below, func() error { return nil }
-	x.live, err = x.at.Descend(below)
+	x.live, err = x.at.DescendInMount(below)
 	if errors.Is(err, unix.ENOENT) {
 		undo, err = x.makeLive(below[:len(below)-1], below[len(below)-1])
 	}
@@ -222,7 +222,7 @@ func (x *restoration) openLive() (undo func() error, err error) {
 }
 
 func (x *restoration) makeLive(above []string, name string) (undo func() error, _ error) {
-	parent, err := x.at.Descend(above)
+	parent, err := x.at.DescendInMount(above)
 	if err != nil {
 		return nil, err
 	}
@@ -236,7 +236,7 @@ func (x *restoration) makeLive(above []string, name string) (undo func() error, 
 	x.created = true
 	x.live, err = parent.Descend([]string{name})
 	return func() error {
-		parent, err := x.at.Descend(above)
+		parent, err := x.at.DescendInMount(above)
 		if err != nil {
 			return err
 		}

@@ -220,6 +220,9 @@ func (c Copier) discardNewer(ctx context.Context, source, live *node, kept treec
 	var reporting sync.Mutex
 	walk := nofollow.Walk{Jobs: c.Jobs,
 		Visit: func(f *nofollow.Found) (bool, error) {
+			if f.MountedIn(f.Parent.Node) {
+				return false, nil
+			}
 			switch f.Kind() {
 			case unix.S_IFDIR:
 				if f.Parent.Parent == nil && kept.InTree(f.Name) || kept.Volumes[strings.Join(f.Names(), "/")] != "" {

@@ -59,10 +59,9 @@ func (c *copier) openOrMakeDir(d *dir) error {
 		d.past.base = nil
 	}
 	if old != nil && old.Kind() == unix.S_IFDIR {
-		// A restore or a mirror saves what it replaces in a snapshot, and that has nothing of another mount.
-		if c.DestinationDir != nil && old.MountedIn(d.parent.dst) {
+		if err := c.checkMount(d.parent, d.src, old); err != nil {
 			old.Close()
-			return inDestination(errOtherMount)
+			return err
 		}
 		d.dst = old
 		return nil

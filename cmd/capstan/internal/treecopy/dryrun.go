@@ -60,8 +60,12 @@ func (p *planner) visit(_ *job, d *dir, e entry) (*dir, error) {
 	src, srcErr := d.src.Open(e.Name, unix.O_PATH)
 	old, dstErr := d.existing(d.target(e.Name))
 	err := errors.Join(inSource(srcErr), inDestination(dstErr))
+	isExcluded := err == nil && p.excludes(d, e.Name, src.Kind() == unix.S_IFDIR)
+	if err == nil && !isExcluded {
+		err = inDestination(p.checkMount(d, src, old))
+	}
 	switch {
-	case err != nil || p.excludes(d, e.Name, src.Kind() == unix.S_IFDIR):
+	case err != nil || isExcluded:
 	case src.Kind() == unix.S_IFDIR:
 		return p.planSubdir(d, e.Name, src, old)
 	case old == nil || old.Kind() != unix.S_IFDIR:

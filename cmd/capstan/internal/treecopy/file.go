@@ -75,6 +75,10 @@ func (f *file) handle() (err error) {
 	if f.old, err = f.dir.existing(f.name); err != nil {
 		return inDestination(err)
 	}
+	if err := f.checkMount(f.dir, f.src, f.old); err != nil {
+		f.old.Close()
+		return inDestination(err)
+	}
 	if f.old != nil && f.old.Kind() == unix.S_IFDIR {
 		f.old.Close()
 		f.old = nil

@@ -67,7 +67,7 @@ func (c *copier) stage() {
 // detach returns where the entry went, or nil.
 func (c *copier) detach(names []string, stagedName string) *staging {
 	last := len(names) - 1
-	parent, err := c.roots.dst.Descend(names[:last])
+	parent, err := c.roots.dst.DescendInMount(names[:last])
 	if err != nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (c *copier) stagingIn(names []string) *staging {
 		return s
 	}
 	m.stagings[key] = nil
-	parent, err := c.roots.dst.Descend(names)
+	parent, err := c.roots.dst.DescendInMount(names)
 	if err != nil {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (c *copier) endMoves(stopped bool) {
 		if !stopped || m.landed {
 			continue
 		}
-		if parent, err := c.roots.dst.Descend(nofollow.Names(path.Dir(m.From))); err == nil {
+		if parent, err := c.roots.dst.DescendInMount(nofollow.Names(path.Dir(m.From))); err == nil {
 			_ = rename(m.staging.dir, m.name, parent, path.Base(m.From)) // else it is removed below
 			parent.Close()
 		}

@@ -12,9 +12,8 @@ import (
 )
 
 var (
-	errOtherMount = errors.New("another file system is mounted here")
-	errStays      = errors.New("the directory of this name could not be removed")
-	errOccupied   = errors.New("it has snapshots, or somebody has just added an entry")
+	errStays    = errors.New("the directory of this name could not be removed")
+	errOccupied = errors.New("it has snapshots, or somebody has just added an entry")
 )
 
 // remove deletes an entry of the destination, or returns it if it is a directory to walk.
@@ -61,7 +60,7 @@ func (r *run) openSurplus(d *dir, name string) (old *node, sub *dir, err error) 
 	case r.keptRecords.holdsVolume(d, name):
 		err = inDestination(errVolume(r.keptRecords.Volumes[d.path(name)]))
 	case old.MountedIn(d.dst):
-		err = inDestination(errOtherMount)
+		err = inDestination(nofollow.ErrOtherMount)
 	case r.keptRecords.adoptions.Refusal(old) != nil:
 		err = inDestination(r.keptRecords.adoptions.Refusal(old))
 	case r.roots.srcID.is(old):

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 // checkMounted refuses to delete the copy of a file system that is missing from the source.
@@ -30,6 +31,29 @@ func (r *run) checkMounted() error {
 		}
 	}
 	return err
+}
+
+// checkMount refuses to change a mount in the destination, if the source shows only what lies under its mountpoint.
+// A snapshot has nothing of other mounts, so a restore or a mirror could not save what it replaces there either.
+func (r *run) checkMount(parent *dir, src, old *node) error {
+	if old == nil || r.DestinationDir == nil && !r.Delete || !old.MountedIn(parent.dst) {
+		return nil
+	}
+	if r.DestinationDir != nil || r.roots.inSnapshot || isEmptyDir(src) && !isEmptyDir(old) && !src.MountedIn(parent.src) {
+		return nofollow.ErrOtherMount
+	}
+	return nil
+}
+
+// isEmptyDir is false if the directory cannot be read, which the copy then reports.
+func isEmptyDir(n *node) bool {
+	dir, err := n.Descend(nil)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	entries, err := dir.List()
+	return err == nil && len(entries) == 0
 }
 
 // deletesMostFilesIn walks a directory of the destination. A bare mountpoint need not be empty, since programs may
