@@ -66,9 +66,8 @@
 // ten processes, on one rank and on four. `SESSIONS=200,2000` and `RANKS=1` choose other sizes. The
 // library has no call for locks, so the nodes queue for the lock with new sessions of the package below it.
 // The row prints what each event costs all ranks together. It fails if a live node is evicted, or if CPU
-// time, work, journal or memory grow over one and a half times as fast as the sessions. Only the journal
-// of a shared file may grow with their square, because each entry lists the ranges of all writers. The
-// gate's short form is mds/site_test.go, which counts work.
+// time, work, journal or memory grow over one and a half times as fast as the sessions.
+// The gate's short form is mds/site_test.go, which counts work.
 //
 // To add a row, write a function that builds its subject at size `n` and calls `measure` for each
 // operation, and list it in `integration/scale/rows_test.go`.

@@ -203,26 +203,19 @@ func runJob(t *testing.T, ranks, nodes int) []jobCost {
 	return j.costs
 }
 
-// sharedFileEvents have a journal entry for each writer of one file, which lists the ranges of all writers.
-var sharedFileEvents = []string{"write one file", "lose a rack"}
-
 // judgeJob fails if a cost grows over one and a half times as fast as the nodes. Costs below a
 // floor are mostly noise and periodic work.
 func judgeJob(t *testing.T, small, large []jobCost, growth float64) {
 	for i, l := range large {
-		check := func(unit string, small, large, floor, factor float64) {
-			if large > 1.5*factor*max(small, floor) {
+		check := func(unit string, small, large, floor float64) {
+			if large > 1.5*growth*max(small, floor) {
 				t.Errorf("%s: %.0f times the nodes cost %.2f %s in place of %.2f", l.event, growth, large, unit, small)
 			}
 		}
-		journalGrowth := growth
-		if slices.Contains(sharedFileEvents, l.event) {
-			journalGrowth *= growth
-		}
-		check("s of CPU", small[i].cpu, l.cpu, 0.1, growth)
-		check("units of work", small[i].work, l.work, 10_000, growth)
-		check("MiB of journal", small[i].journal, l.journal, 0.05, journalGrowth)
-		check("MiB of memory", small[i].memory, l.memory, 0, growth)
+		check("s of CPU", small[i].cpu, l.cpu, 0.1)
+		check("units of work", small[i].work, l.work, 10_000)
+		check("MiB of journal", small[i].journal, l.journal, 0.05)
+		check("MiB of memory", small[i].memory, l.memory, 0)
 	}
 }
 

@@ -31,6 +31,7 @@ type ledger struct {
 	holders     map[uint64]holding // by session
 	lastHolders int                // of the round before
 	recalled    int                // holders that have not answered
+	asked       []uint64           // includes those, and some that have answered since
 
 	free    wire.QuotaAmount // when the round began
 	busy    wire.QuotaAmount // … and what operations in progress had spent
@@ -80,10 +81,31 @@ func (l *ledger) join(session uint64) bool {
 // recall ends the round.
 func (l *ledger) recall() {
 	l.budget, l.lastHolders = wire.QuotaAmount{}, len(l.holders)
-	l.recalled = len(l.holders)
-	for session := range l.holders {
-		l.holders[session] = holding{recalled: true}
+	l.recalled, l.asked = 0, nil
+	for _, session := range slices.Sorted(maps.Keys(l.holders)) {
+		l.await(session)
 	}
+}
+
+// await adds a client to those that must answer the recall.
+func (l *ledger) await(session uint64) {
+	l.holders[session] = holding{recalled: true}
+	l.recalled++
+	l.asked = append(l.asked, session)
+}
+
+// firstAwaited returns up to n of the sessions that have not answered. It forgets those that it skips, so that
+// describing all waits does not visit all holders for each wait.
+func (l *ledger) firstAwaited(n int) (first []uint64) {
+	seen := 0
+	for ; seen < len(l.asked) && len(first) < n; seen++ {
+		if session := l.asked[seen]; l.holders[session].recalled && !slices.Contains(first, session) {
+			first = append(first, session)
+		}
+	}
+	l.asked = l.asked[seen-len(first):]
+	copy(l.asked, first)
+	return first
 }
 
 // awaited lists the sessions that have not answered the recall.

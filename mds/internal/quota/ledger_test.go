@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -72,5 +73,27 @@ func TestRoundLeavesHalfForASuccessor(t *testing.T) {
 	}
 	if total != 1<<29 {
 		t.Errorf("one round granted %d bytes, want %d", total, 1<<29)
+	}
+}
+
+func TestDescribingARecallVisitsEachHolderOnce(t *testing.T) {
+	const holders = 1000
+	l := ledger{holders: map[uint64]holding{}}
+	for session := range uint64(holders) {
+		l.join(session)
+	}
+	l.recall()
+	for session := range uint64(holders) {
+		if session%100 != 99 {
+			l.release(session, holding{})
+		}
+	}
+	for range 2 {
+		if first := l.firstAwaited(3); !slices.Equal(first, []uint64{99, 199, 299}) {
+			t.Errorf("the recall waits for %v", first)
+		}
+	}
+	if want := holders - 297; len(l.asked) != want {
+		t.Errorf("the ledger has %d sessions left to visit, want %d", len(l.asked), want)
 	}
 }

@@ -132,12 +132,15 @@ func (s *Service) Blockers(q *request.Request) (list []waits.Blocker) {
 		return nil
 	}
 	if a := s.accounts[key{q.Ino, q.Quota.Owner}]; a != nil && !q.Quota.Usage {
-		for _, id := range a.awaited() {
+		for _, id := range a.firstAwaited(waits.MaxNamed) {
 			if c := s.Sessions.Get(id); c != nil {
 				list = append(list, waits.Blocker{Kind: "client", Client: c.Instance.String(), Host: c.Mount(),
 					Ino: q.Ino.String(), DeadlineMs: (a.deadline - s.Env.Now) / 1e6,
 					Text: c.Instance.String() + " to write back and return its quota allowance"})
 			}
+		}
+		if a.recalled > waits.MaxNamed {
+			list = append(list, waits.More(a.recalled-waits.MaxNamed, "clients"))
 		}
 	}
 	if list == nil {

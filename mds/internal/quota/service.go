@@ -130,8 +130,7 @@ func (s *Service) join(a *account, client *sessions.Session, uncounted bool) {
 	case a.phase == granting && uncounted:
 		a.budget = wire.QuotaAmount{}
 	case a.phase != granting && (isNew || uncounted) && !a.holders[client.ID()].recalled:
-		a.holders[client.ID()] = holding{recalled: true}
-		a.recalled++
+		a.await(client.ID())
 		if a.phase != recalling {
 			s.awaitReleases(a)
 		}
