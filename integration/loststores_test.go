@@ -77,6 +77,22 @@ func TestReturnKeepsTheOriginalOfAMappedCopy(t *testing.T) {
 	}
 }
 
+func TestStoresToAFileThatAnotherHostHasDeletedStopTheirProgram(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
+	host, other := c.NewHost(t), c.Mount()
+	mnt := host.Mount()
+	shell, step := startMappedCopier(t, mnt)
+	shell(step, "ok")
+
+	host.Cut()
+	must(t, os.Remove(other+"/copy"))
+	host.Heal()
+	shell("ls >/dev/null", "ok")
+	shell(step, "ok")
+	saysEventually(t, c, []string{mnt + "/copy"}, "lost", mnt)
+	shell("rm original", ioError)
+}
+
 func TestReplacementWaitsForTheStoresToAMapping(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	s := survivor{Cluster: c, mnt: c.Mount("--dirty-expire", "1m")}
@@ -186,6 +202,30 @@ func TestAReturnDropsTheStoresThatFollowALostWrite(t *testing.T) {
 	expectErrno(t, "fsync of the mapped file", m.file.Sync(), unix.EIO)
 	if got, err := os.ReadFile(m.other); err != nil || string(got[8192:8198]) != "record" {
 		t.Errorf("the record is gone in both files: %v", err)
+	}
+}
+
+// The stores are a copy, and the cluster has the deletion of their original. Another file has a conflict.
+func TestAReturnKeepsTheStoresThatPrecedeADeletion(t *testing.T) {
+	var log *os.File
+	m := beginMappedOutage(t, func(dir string, pages []byte) {
+		var err error
+		log, err = os.Create(dir + "/log")
+		must(t, err)
+		_, err = log.WriteString(strings.Repeat("-", 10_000))
+		must(t, errors.Join(err, log.Sync(), writeSynced(dir+"/original", []byte("copied"))))
+		copy(pages[8192:], "copied")
+		top, err := os.Open(dir)
+		must(t, errors.Join(err, os.Remove(dir+"/original"), top.Sync(), top.Close(), unix.Msync(pages[:4096], unix.MS_SYNC)))
+		_, err = log.WriteString("done")
+		must(t, err)
+	})
+	must(t, errors.Join(os.Truncate(filepath.Dir(m.other)+"/log", 0), unix.Kill(m.pid, unix.SIGCONT)))
+
+	t.Logf("fsync and close of the log: %v", errors.Join(log.Sync(), log.Close()))
+	must(t, m.file.Sync())
+	if got, err := os.ReadFile(m.other); err != nil || string(got[8192:8198]) != "copied" {
+		t.Errorf("both the copy and the original are gone: %v", err)
 	}
 }
 

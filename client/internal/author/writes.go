@@ -17,8 +17,25 @@ type Run struct {
 	Size  uint64       // of the file afterwards
 	Attrs bool         // size or times were set, which no data shows
 
+	// Stores says that the kernel has written back a mapping. The program has made the stores earlier.
+	Stores Stores
+
 	// others are the further sessions of a run that stands for several. The slice is replaced and never changed.
 	others []Author
+}
+
+// Stores describes those to a mapping, which the client does not see. The zero value stands for none.
+type Stores struct {
+	Any   bool
+	Since Order // they follow this point; 0: that is unknown
+}
+
+// AddStores makes r the write-back of a mapping, which may carry the stores of each of its programs.
+func (r *Run) AddStores(s Stores, mappers []Author) {
+	r.Stores = s
+	for _, by := range mappers {
+		r.addAuthor(by)
+	}
 }
 
 // Authors begins with By.
@@ -39,9 +56,14 @@ func (r *Run) addAuthor(by Author) {
 	}
 }
 
-// absorb takes a run of one author.
 func (r *Run) absorb(next Run) {
 	r.addAuthor(next.By)
+	for _, by := range next.others {
+		r.addAuthor(by)
+	}
+	if next.Stores.Any && (!r.Stores.Any || next.Stores.Since < r.Stores.Since) {
+		r.Stores = next.Stores
+	}
 	r.Size = next.Size
 	r.Attrs = r.Attrs || next.Attrs
 	if r.Range.Len() == 0 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -18,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/usage"
 	"github.com/capstan-fs/capstan/client/internal/writeback"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/objecter"
 )
 
 // WriteFlags qualify a write.
@@ -42,7 +44,9 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 // loseStores records a failed write-back. After an eviction or a crash, the stores may have been a copy, so
 // their authors are stopped as for any other lost change.
 func (f *Files) loseStores(h *inode.Handle, bytes uint64, cause error) {
-	isGone := errors.Is(cause, op.ErrLost) // the pages may be dropped, and must not be read again as if nothing had happened
+	// The pages may be dropped, and must not be read again as if nothing had happened.
+	isGone := errors.Is(cause, op.ErrLost) || errors.Is(cause, objecter.ErrBlocklisted) || errors.Is(cause, syscall.ESTALE)
+	f.Env.NoteLostStores()
 	number := h.Inode.LoseWrites(loss.Entry{Bytes: bytes, Cause: cause, By: h.Mappers(), Guards: isGone})
 	if !isGone {
 		return

@@ -30,6 +30,9 @@ func (in *Inode) admit(o *op.Op, change author.Run) error {
 		in.writes = &author.Writes{}
 	}
 	change.By, change.At = o.Intent().By, in.table.Env.NextOrder()
+	if m := in.Mapping; m != nil && o.Intent().WritesBack() {
+		change.AddStores(m.Stores(), m.Mappers())
+	}
 	clean := in.clean()
 	in.writes.Add(change, in.TruncSeq, clean)
 	in.writers.Note(in.writerMirror(), change.By, change.At, clean)

@@ -165,7 +165,8 @@ func (h *Handle) Mapper() author.Author {
 
 func (h *Handle) noteMapper(by author.Author) {
 	if m := h.Inode.Mapping; m != nil {
-		m.mappers.Note(author.WriterMirror{}, by, author.Last, false)
+		m.mappers = slices.DeleteFunc(m.mappers, func(x mapper) bool { return x.through == h && x.by.UID == by.UID })
+		m.mappers = append(m.mappers, mapper{through: h, by: by})
 	}
 }
 
@@ -303,6 +304,9 @@ func (h *Handle) Close() {
 		losses.Told(h.Inode.Ino, h.opener)
 	case h.told:
 		losses.MayHaveTold(h.Inode.Ino, h.opener, h.toldName)
+	}
+	if m := h.Inode.Mapping; m != nil && h.Read && h.Write {
+		m.mappers = slices.DeleteFunc(m.mappers, func(x mapper) bool { return x.through == h })
 	}
 	if h.saved != nil {
 		h.Inode.table.Env.State.Files.Remove(h.saved)

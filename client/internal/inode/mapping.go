@@ -15,9 +15,10 @@ type Mapping struct {
 
 	epoch   pagebase.Epoch
 	ios     []*PageIO
-	mappers author.Writers // that have opened the file for reading and writing
+	mappers []mapper
 
-	cleanAt author.Order // the last change of the client that precedes all unsynced stores
+	cleanAt author.Order // precedes all stores that the kernel has not written back; 0: unknown
+	writing int          // write-backs that have been admitted
 
 	fills, flushed uint64 // pages were filled so often, and so many of these fills were dropped again
 	written        int    // bytes through the page cache
@@ -42,8 +43,33 @@ func NewMapping(in *Inode, bases *pagebase.Cache[*Mapping]) *Mapping {
 	return m
 }
 
-// Mappers lists the programs that may have stored to the pages.
-func (m *Mapping) Mappers() []author.Author { return m.mappers.Since(0) }
+// A mapper is a user's program that has a handle for reading and writing.
+type mapper struct {
+	through *Handle
+	by      author.Author
+}
+
+// Mappers lists the programs that may have stored to the pages. The kernel writes a mapping back before it releases
+// the handle.
+func (m *Mapping) Mappers() (authors []author.Author) {
+	listed := map[author.Author]bool{}
+	for _, x := range m.mappers {
+		if !listed[x.by] {
+			listed[x.by] = true
+			authors = append(authors, x.by)
+		}
+	}
+	return authors
+}
+
+// Writing surrounds a write-back, after its wait for Fw.
+func (m *Mapping) Writing() (end func()) {
+	m.writing++
+	return func() { m.writing-- }
+}
+
+// IsWriting reports whether a write-back is under way. It accepts nil.
+func (m *Mapping) IsWriting() bool { return m != nil && m.writing > 0 }
 
 // Epoch identifies the latest period under Fb.
 func (m *Mapping) Epoch() pagebase.Epoch { return m.epoch }
@@ -63,10 +89,10 @@ func (m *Mapping) Fill() {
 }
 
 // NoteClean records that no earlier store is left to write back.
-func (m *Mapping) NoteClean() { m.cleanAt = m.Inode.table.Env.LastOrder() }
+func (m *Mapping) NoteClean() { m.cleanAt = m.Inode.table.Env.NextOrder() }
 
-// FirstStore returns the first change of the client that may follow an unsynced store.
-func (m *Mapping) FirstStore() author.Order { return m.cleanAt + 1 }
+// Stores describes those that the kernel's pages may hold.
+func (m *Mapping) Stores() author.Stores { return author.Stores{Any: true, Since: m.cleanAt} }
 
 // Dropped records that the pages of so many Fills are written back and gone.
 func (m *Mapping) Dropped(fills uint64) { m.flushed = max(m.flushed, fills) }
@@ -75,7 +101,10 @@ func (m *Mapping) Dropped(fills uint64) { m.flushed = max(m.flushed, fills) }
 func (m *Mapping) MayBeDirty() bool { return m != nil && m.fills > m.flushed }
 
 // RestorePages records the pages that the kernel has got from the mount's previous process.
-func (m *Mapping) RestorePages() { m.fills = 1 }
+func (m *Mapping) RestorePages() {
+	m.fills = 1
+	m.cleanAt = 0
+}
 
 // RestoreWithoutBases records that their bases have ended with that process. The pages count as Lost
 // unless NoteBaseless follows.

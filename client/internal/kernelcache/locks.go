@@ -116,11 +116,7 @@ func (c *Cache) writeBackStores(o *op.Op, files []*inode.Inode, wanted func(*ino
 // BeforeFsync drops, at an msync, the pages that other hosts can outdate without notice. A later store
 // that equals such a page would not be seen as a change.
 func (c *Cache) BeforeFsync(o *op.Op, in *inode.Inode) error {
-	if !in.Mapping.MayBeDirty() {
-		return nil
-	}
-	in.Mapping.NoteClean() // the kernel has written back the pages of the call's range
-	if !in.HasStalePages() || in.Mapping.WriteBacks() == 0 {
+	if !in.Mapping.MayBeDirty() || !in.HasStalePages() || in.Mapping.WriteBacks() == 0 {
 		return nil
 	}
 	return c.WriteBack(o, in, extent.Whole)

@@ -168,6 +168,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 	}
 	in.Use.BeginWrite() // the changes are valid for the caps of this moment
 	defer in.EndWrite()
+	defer m.Writing()()
 	defer c.wroteBack(m)
 	// Bytes past the end would show when the file grows.
 	for s := range objio.Spans(in.Layout, extent.Between(off, min(off+uint64(len(data)), in.Attr.Size))) {

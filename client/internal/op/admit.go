@@ -121,6 +121,15 @@ func (o *Op) WritingBack(file wire.Ino, a author.Author) {
 	o.intent.pagesOf = file
 }
 
+// WritesBack reports whether the change carries stores to a mapping.
+func (i Intent) WritesBack() bool { return i.pagesOf != 0 }
+
+// NoteLostStores records a failed write-back of a mapping. Their program has gone on as if the stores had succeeded.
+func (e *Env) NoteLostStores() { e.lostStores.Store(uint64(e.NextOrder())) }
+
+// LastLostStores returns the point of the latest such failure, or 0.
+func (e *Env) LastLostStores() author.Order { return author.Order(e.lostStores.Load()) }
+
 // Through names the open file that the operation changes.
 func (o *Op) Through(f OpenFile) { o.intent.through = f }
 

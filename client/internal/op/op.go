@@ -58,6 +58,7 @@ type Env struct {
 
 	order       atomic.Uint64
 	lastRequest atomic.Uint64
+	lostStores  atomic.Uint64
 	reclaims    uint64      // that have ended
 	lossy       lossyReturn // the last of them that has lost something
 	sweptAt     int64       // by SweepLosses

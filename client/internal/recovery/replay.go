@@ -39,7 +39,7 @@ func (r *reclaim) replay(o *op.Op) {
 	files := slices.Collect(maps.Values(r.files))
 	existing := slices.DeleteFunc(slices.Clone(files), func(f *strandedFile) bool { return unborn[f.in.Ino] })
 	r.eachFile(o, existing, r.restoreLocks)
-	if r.Env.Holders.AnyMapping(r.search) {
+	if r.Env.Holders.AnyMapping(r.search) || len(steps) > 0 && steps[0].at < r.Env.LastLostStores() {
 		r.protectFrom(beforeAll)
 	}
 	r.eachFile(o, existing, r.checkStores)
@@ -188,15 +188,14 @@ func (r *reclaim) replayChange(o *op.Op, ch *strandedChange) {
 // cluster has, since that may have been the removal of its source. After a lost lock only the removals of the
 // same user or session count: the change then reaches the cluster later than the lock's next holder expects.
 func (r *reclaim) isCut(by author.Author, at author.Order) bool {
-	return r.cuts.Covers(r.processes, by, at) && !r.precedesRemoval(by, at)
-}
-
-func (r *reclaim) precedesRemoval(by author.Author, at author.Order) bool {
+	if !r.cuts.Covers(r.processes, by, at) {
+		return false
+	}
 	remover := author.Author{UID: author.AnyUser}
 	if r.hasLostLock(by) {
 		remover = by
 	}
-	return r.Env.Reached.RemovalBeyond(remover, at)
+	return !r.Env.Reached.RemovalBeyond(remover, at)
 }
 
 func (r *reclaim) hasLostLock(by author.Author) bool { return r.cuts.Covers(r.processes, by, 0) }
@@ -204,7 +203,11 @@ func (r *reclaim) hasLostLock(by author.Author) bool { return r.cuts.Covers(r.pr
 // covers reports whether a run is given up. Unless a lock or stores are lost, any later change of its session that
 // the cluster has keeps the run, so that the program is left with a prefix.
 func (r *reclaim) covers(run author.Run) bool {
-	return slices.ContainsFunc(run.Authors(), func(by author.Author) bool {
+	authors := run.Authors()
+	if slices.ContainsFunc(authors, func(by author.Author) bool { return !r.hasLostLock(by) && r.mayPrecedeRemoval(by, run.Stores) }) {
+		return false
+	}
+	return slices.ContainsFunc(authors, func(by author.Author) bool {
 		return r.isCut(by, run.At) && (!r.Env.Reached.Beyond(by, run.At) || r.hasLostLock(by) || r.lostStores.Covers(r.processes, by, run.At))
 	})
 }
@@ -258,8 +261,8 @@ func (r *reclaim) checkRelease(o *op.Op, x release, steps []step, files []*stran
 	mayHaveHadIt := func(by author.Author) bool { return r.processes.UnderLock(by, holder) || r.processes.LeftNoTrace(by) }
 	hasSteps := slices.ContainsFunc(steps, func(s step) bool { return s.at <= x.At && slices.ContainsFunc(s.authors(), mayHaveHadIt) })
 	mapped := mappedBy(files, func(f *strandedFile, by author.Author) bool {
-		first := f.in.Mapping.FirstStore()
-		return first <= x.At+1 && mayHaveHadIt(by) && !r.Env.Reached.RemovalBeyond(by, first)
+		stores := f.in.Mapping.Stores()
+		return stores.Since <= x.At && mayHaveHadIt(by) && !r.mayPrecedeRemoval(by, stores)
 	})
 	if !hasSteps && len(mapped) == 0 {
 		return

@@ -14,6 +14,9 @@ import (
 // the file. Stores have no order, so they may precede every change. Their authors then keep no unsynced change, and
 // all originals are protected. That also holds without a dirty page, since a truncation makes the kernel drop pages.
 func (r *reclaim) checkStores(o *op.Op, f *strandedFile) {
+	if f.storing {
+		r.protectFrom(beforeAll)
+	}
 	if !f.mapped {
 		return
 	}
@@ -51,12 +54,18 @@ func mappedBy(files []*strandedFile, match func(*strandedFile, author.Author) bo
 
 func anybody(*strandedFile, author.Author) bool { return true }
 
+// mayPrecedeRemoval reports whether stores may be the copy of a file whose removal the cluster has. Their point is only
+// a bound, which the removals of all users would pass on any busy mount. So only the same user or session counts.
+func (r *reclaim) mayPrecedeRemoval(by author.Author, s author.Stores) bool {
+	return s.Any && (s.Since == 0 || r.Env.Reached.RemovalBeyond(by, s.Since))
+}
+
 // checkMappers drops the stores of each program that has lost a change, because they may erase the original of what is
 // lost. Like writes, they stay if the cluster has a removal that may follow them. checkMappers reports whether it has
 // dropped any pages.
 func (r *reclaim) checkMappers(o *op.Op, files []*strandedFile) (dropped bool) {
 	isCut := func(f *strandedFile, by author.Author) bool {
-		return r.cuts.Covers(r.processes, by, author.Last) && !r.precedesRemoval(by, f.in.Mapping.FirstStore())
+		return r.cuts.Covers(r.processes, by, author.Last) && !r.mayPrecedeRemoval(by, f.in.Mapping.Stores())
 	}
 	for !r.over() {
 		r.spreadCuts()

@@ -43,6 +43,7 @@ type strandedFile struct {
 	recoverable bool // no loss is to be reported: the rank finds the size in the objects
 	baseless    bool // a mapping has pages that may be written back only if nobody else has changed the file
 	mapped      bool // the kernel may have stores to a mapping that the client has not seen
+	storing     bool // the write-back of such stores was under way, and may fail
 	unlinked    bool // it is open without a name, and needs a cap to stay
 	unlocked    bool // the rank has yet to grant the file's locks again
 	lost        bool
@@ -84,6 +85,7 @@ func (r *reclaim) strand(in *inode.Inode) {
 	}
 	f.due, f.restored = 0, 0
 	f.mapped = in.Mapping.MayBeDirty()
+	f.storing = f.storing || in.Mapping.IsWriting()
 	f.unlinked = unlinked
 	f.unlocked = !in.Locks.Empty()
 	f.refused = nil
