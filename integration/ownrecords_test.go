@@ -226,9 +226,26 @@ func TestNoRollbackMovesOrDeletesInAnotherMount(t *testing.T) {
 		{"snap", "restore", mnt + "/project/.snap/s/data"},
 		{"snap", "restore", "--no-backup", mnt + "/project/.snap/s"},
 		{"copy", "--delete", mnt + "/project/.snap/s", mnt + "/project"},
+		{"copy", "--delete", mnt + "/project/.snap/s/data", mnt + "/project/data"},
 		{"copy", "--delete", mnt + "/bare", mnt + "/project"},
 	} {
-		refusesFor(t, c, "is mounted here", command...)
+		refusesFor(t, c, "is mounted", command...)
 		sh(t, mnt, `grep -qx new shared/after/f; test "$(ls -A shared)" = after; grep -qx newer single`)
+	}
+	refusesFor(t, c, "is a bind mount of", "purge", mnt, "--unused", "1s", "--exclude", mnt+"/project", "--apply")
+	sh(t, mnt, "grep -qx new shared/after/f")
+}
+
+func TestRollbacksKeepTheRecordsOfAGatewayBelowTheirTop(t *testing.T) {
+	c := harness.Up(t)
+	mnt := c.Mount()
+	sh(t, mnt, `mkdir -p project/lab other/lab; mkdir -m 700 project/lab/.s3; touch project/lab/.s3/revoked
+		mkdir project/.snap/s; mv project/lab/.s3/revoked project/lab/.s3/newer; touch project/lab/file`)
+	for _, command := range [][]string{
+		{"snap", "restore", mnt + "/project/.snap/s"},
+		{"copy", "--delete", mnt + "/other", mnt + "/project"},
+	} {
+		c.Must(command...)
+		sh(t, mnt, `test "$(ls project/lab/.s3)" = newer; test ! -e project/lab/file`)
 	}
 }

@@ -196,9 +196,8 @@ Snapshots of the directories above keep their copy. It follows no symbolic link,
 
 // The limits of holdsSeveralOwners. A listing tells which entries are directories, so files cost little.
 const (
-	sampledEntries     = 100_000
-	sampledDirectories = 256
-	sampledParents     = 32
+	sampledEntries = 100_000
+	sampledParents = 32
 )
 
 // holdsSeveralOwners samples the directories of two levels. The removal reports what cannot be read.
@@ -206,7 +205,7 @@ func holdsSeveralOwners(path string) bool {
 	owners := map[[2]uint32]bool{}
 	names := sampleDirectories(path, owners)
 	for _, name := range names[:min(len(names), sampledParents)] {
-		if len(owners) == 1 {
+		if len(owners) < 2 {
 			sampleDirectories(path+"/"+name, owners)
 		}
 	}
@@ -225,7 +224,7 @@ func sampleDirectories(path string, owners map[[2]uint32]bool) (names []string) 
 	}
 	for _, e := range entries {
 		var st syscall.Stat_t
-		if e.IsDir() && len(names) < sampledDirectories && syscall.Lstat(path+"/"+e.Name(), &st) == nil {
+		if e.IsDir() && len(owners) < 2 && syscall.Lstat(path+"/"+e.Name(), &st) == nil {
 			owners[[2]uint32{st.Uid, st.Gid}] = true
 			names = append(names, e.Name())
 		}

@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
@@ -37,6 +39,11 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 	if _, void := errors.AsType[*exclude.Void](refusal); refusal != nil && !void {
 		return refusal
 	}
+	mounts, err := localmount.List()
+	if err != nil {
+		return err
+	}
+	refusal = cmp.Or(refusal, s.exemptBindMount(mounts))
 	for _, file := range e.unreadFiles {
 		if isList, err := s.isListForTree(top, file); err != nil {
 			return fmt.Errorf("look for the exclusion %q: %w", file, err)

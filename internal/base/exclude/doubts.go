@@ -14,8 +14,14 @@ import (
 // pattern, so only the tree can tell. A command that deletes first walks the tree without changing it. It refuses
 // such an exclusion if that matches nothing, while the other reading matches an entry that is not excluded.
 
-// maxOtherReadings limits the patterns that are tried for all exclusions of a command.
-const maxOtherReadings = 1000
+const (
+	// maxOtherReadings limits the patterns that are tried for all exclusions of a command.
+	maxOtherReadings = 1000
+	// maxReadingsOfOne limits those of one doubt.
+	maxReadingsOfOne = maxOtherReadings / 4
+	// maxListFiles limits the exempt files that are read, in case they are lists of exclusions.
+	maxListFiles = 100
+)
 
 var (
 	unexpanded = regexp.MustCompile(`^(\$\w+|\$\{[^}]+\}|~[\w.-]*)"?/+(.+)`)
@@ -36,6 +42,7 @@ type doubt struct {
 	patterns []string
 	advice   string
 	needsTwo bool // a match of only one pattern is no evidence
+	ofFile   bool // the patterns are the lines of the file that the exclusion names
 	inChoice bool // the other choices may match all the same
 
 	written *Rule
@@ -47,7 +54,7 @@ func (r *Rule) MayMean(pattern, advice string) {
 	r.doubts = append(r.doubts, doubt{patterns: []string{pattern}, advice: advice})
 }
 
-func doubtsAbout(rule *Rule) (doubts []doubt) {
+func doubtsAbout(rule *Rule, readsFile bool) (doubts []doubt) {
 	const several = "give each pattern as an exclusion of its own, without a separator"
 	text, plain := rule.Text, Bare(Plain(rule.Text))
 	if plain != Bare(text) && !rule.HasPlain {
@@ -92,9 +99,9 @@ func doubtsAbout(rule *Rule) (doubts []doubt) {
 	if m := wrapped.FindStringSubmatch(plain); m != nil {
 		doubts = append(doubts, doubt{patterns: []string{m[1] + m[2]}, advice: "write only that, and a blank before any comment"})
 	}
-	if isLocalFile(text) {
+	if readsFile && isLocalFile(text) {
 		if lines, err := ReadList(text); err == nil { // else it is no list
-			doubts = append(doubts, doubt{patterns: lines, advice: "to read patterns from that file, write --exclude-from"})
+			doubts = append(doubts, doubt{patterns: lines, ofFile: true, advice: "to read patterns from that file, write --exclude-from"})
 		}
 	}
 	return doubts
@@ -139,30 +146,51 @@ type Trial struct {
 func NewTrial(rules List, add func(*Rule, string) error) *Trial {
 	t := &Trial{Rules: slices.Clone(rules)}
 	var budget Budget
-	for _, rule := range rules {
-		if len(t.Rules) >= len(rules)+maxOtherReadings {
-			break
+	for _, d := range likeliestFirst(rules) {
+		for _, pattern := range d.patterns {
+			if len(t.Rules)+len(d.meant) >= len(rules)+maxOtherReadings {
+				break
+			}
+			other := &Rule{Text: Plain(pattern), Optional: true, observes: true}
+			matchesAll := strings.Trim(other.Text, "*/") == "" // as the first part of `*,v`
+			if !matchesAll && budget.Take(other.Text) == nil && addWithChoices(other, add) == nil {
+				d.meant = append(d.meant, other)
+			}
 		}
-		for _, d := range append(doubtsAbout(rule), rule.doubts...) {
-			d.written = rule
-			for _, pattern := range d.patterns {
-				other := &Rule{Text: Plain(pattern), Optional: true, observes: true}
-				matchesAll := strings.Trim(other.Text, "*/") == "" // as the first part of `*,v`
-				hasRoom := len(t.Rules)+len(d.meant) < len(rules)+maxOtherReadings
-				if !rule.Optional && !matchesAll && hasRoom && budget.Take(other.Text) == nil && addWithChoices(other, add) == nil {
-					d.meant = append(d.meant, other)
-				}
-			}
-			if len(d.meant) > 1 || len(d.meant) == 1 && !d.needsTwo {
-				t.Rules = append(t.Rules, d.meant...)
-				t.doubts = append(t.doubts, d)
-			}
+		if len(d.meant) > 1 || len(d.meant) == 1 && !d.needsTwo {
+			t.Rules = append(t.Rules, d.meant...)
+			t.doubts = append(t.doubts, d)
 		}
 	}
 	if len(t.doubts) == 0 {
 		return nil
 	}
 	return t
+}
+
+// likeliestFirst orders the doubts, so that names with blanks and the lines of an exempt file, which are rarely slips,
+// cannot use up maxOtherReadings.
+func likeliestFirst(rules List) []doubt {
+	var likely, unlikely []doubt
+	files := 0
+	for _, rule := range rules {
+		if rule.Optional || len(likely) >= maxOtherReadings {
+			continue
+		}
+		for _, d := range append(doubtsAbout(rule, files < maxListFiles), rule.doubts...) {
+			if d.ofFile {
+				files++
+			}
+			d.written = rule
+			d.patterns = slices.Clone(d.patterns[:min(len(d.patterns), maxReadingsOfOne)])
+			if !d.needsTwo && !d.ofFile {
+				likely = append(likely, d)
+			} else if len(unlikely) < maxOtherReadings {
+				unlikely = append(unlikely, d)
+			}
+		}
+	}
+	return append(likely, unlikely...)
 }
 
 func addWithChoices(rule *Rule, add func(*Rule, string) error) error {

@@ -3,6 +3,7 @@ package exclude
 import (
 	"os"
 	"path"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -83,5 +84,24 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 	}
 	if err := try(t, "keep.list", "ann/envs", "ann/keep.list"); err != nil {
 		t.Errorf("a pattern that matches: %v", err)
+	}
+}
+
+func TestUnlikelySlipsDoNotCrowdOutALikelySlip(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("ids.txt", []byte(strings.Repeat("id\n", 2*maxOtherReadings)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	patterns := []string{"ids.txt"}
+	for i := range maxOtherReadings {
+		patterns = append(patterns, "my "+strconv.Itoa(i))
+	}
+	rules, err := Parse(append(patterns, "envs,*.keep"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	trial := NewTrial(rules, (*Rule).Add)
+	if trial.Rules.Has("envs", true, func(string) string { return "envs" }) || trial.Verdict() == nil {
+		t.Error("the trial accepts two patterns with a comma between them")
 	}
 }

@@ -104,7 +104,8 @@ func (n *Node) ID() ID { return ID{Dev: n.Dev, Ino: n.Ino} }
 func (n *Node) MountedIn(parent *Node) bool {
 	var st unix.Statx_t
 	told := unix.Statx(n.FD, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, 0, &st) == nil
-	return n.Dev != parent.Dev || told && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
+	// The files of an overlay may have the devices of its layers.
+	return n.Dev != parent.Dev && n.Kind() == unix.S_IFDIR || told && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
 }
 
 // Kind is the type in its mode.

@@ -220,7 +220,7 @@ func (c Copier) discardNewer(ctx context.Context, source, live *node, kept treec
 	var reporting sync.Mutex
 	walk := nofollow.Walk{Jobs: c.Jobs,
 		Visit: func(f *nofollow.Found) (bool, error) {
-			if f.MountedIn(f.Parent.Node) {
+			if f.MountedIn(f.Parent.Node) || treecopy.IsGatewayTree(f.Name, &f.Stat_t) {
 				return false, nil
 			}
 			switch f.Kind() {

@@ -248,7 +248,7 @@ func (r *run) report(path string, below bool, err error) {
 }
 
 func (r *run) excludes(d *dir, name string, isDir bool) bool {
-	return d.parent == nil && r.keptRecords.InTree(name) ||
+	return d.parent == nil && r.keptRecords.InTree(name) || r.keepsGateway(d, name) ||
 		r.Records == KeepRecords && (r.keptRecords.holdsVolume(d, name) || r.keptRecords.holdsTrash(d, name)) ||
 		r.exclusions.Has(name, isDir, d.path)
 }

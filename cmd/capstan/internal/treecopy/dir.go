@@ -59,7 +59,7 @@ func (c *copier) openOrMakeDir(d *dir) error {
 		d.past.base = nil
 	}
 	if old != nil && old.Kind() == unix.S_IFDIR {
-		if err := c.checkMount(d.parent, d.src, old); err != nil {
+		if err := c.checkMount(d.parent, d.name, d.src, old); err != nil {
 			old.Close()
 			return err
 		}

@@ -62,7 +62,7 @@ func (p *planner) visit(_ *job, d *dir, e entry) (*dir, error) {
 	err := errors.Join(inSource(srcErr), inDestination(dstErr))
 	isExcluded := err == nil && p.excludes(d, e.Name, src.Kind() == unix.S_IFDIR)
 	if err == nil && !isExcluded {
-		err = inDestination(p.checkMount(d, src, old))
+		err = inDestination(p.checkMount(d, e.Name, src, old))
 	}
 	switch {
 	case err != nil || isExcluded:

@@ -75,7 +75,7 @@ func (f *file) handle() (err error) {
 	if f.old, err = f.dir.existing(f.name); err != nil {
 		return inDestination(err)
 	}
-	if err := f.checkMount(f.dir, f.src, f.old); err != nil {
+	if err := f.checkMount(f.dir, f.name, f.src, f.old); err != nil {
 		f.old.Close()
 		return inDestination(err)
 	}

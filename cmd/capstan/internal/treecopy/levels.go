@@ -40,10 +40,13 @@ func (r *run) checkLikeness() error {
 	if r.uid == 0 && src.Uid != 0 && dst.Uid == 0 && r.keptRecords.volumes == "." {
 		return fmt.Errorf("the destination %s must belong to root, and the source does not: name a volume in it", r.Destination)
 	}
-	if !r.Delete && !r.changesAccess() || strings.HasSuffix(r.Source, "/.") {
+	if !r.Delete && !r.changesAccess() || r.skipsChecks() {
 		return nil
 	}
 	if err := r.checkMounted(); err != nil {
+		return err
+	}
+	if err := r.checkTopMount(); err != nil {
 		return err
 	}
 	extra, common, err := r.sampleDestination()
@@ -69,6 +72,8 @@ func (r *run) checkLikeness() error {
 	r.Warnings = append(r.Warnings, harm)
 	return nil
 }
+
+func (r *run) skipsChecks() bool { return strings.HasSuffix(r.Source, "/.") }
 
 func (r *run) refuse(reason string) error {
 	return fmt.Errorf("nothing was done, because %s, or write %s/. if you mean that", reason, strings.TrimRight(r.Source, "/"))

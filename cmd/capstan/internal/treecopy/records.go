@@ -35,6 +35,7 @@ const (
 // Records are those of Capstan's own that a directory in a mount has.
 type Records struct {
 	trees   []string // the names of entries
+	below   bool     // any directory below may have the tree of an S3 gateway
 	volumes string   // the path of /volumes, if that is the directory or an entry
 
 	adoptions Adoptions // a copy refuses to remove those that have been renamed
@@ -48,6 +49,7 @@ func FindRecords(dir *nofollow.Node) (r Records, _ error) {
 	if !inCluster(dir) {
 		return r, nil
 	}
+	r.below = true
 	inRoot := wire.Ino(dir.Ino) == wire.RootIno
 	for _, name := range ownrecords.Trees() {
 		st, err := statIfAny(dir, name)
@@ -86,7 +88,7 @@ func (r Records) Allowed(changes []snapdiff.Change) (allowed []snapdiff.Change) 
 	for _, c := range changes {
 		switch inTrash := r.inTrash(c.Path) || r.inTrash(c.OldPath); {
 		case r.keeps(c):
-		case c.Kind == snapdiff.Renamed && (r.Volumes.Touches(c.From) || r.Volumes.Touches(c.Path) || inTrash):
+		case c.Kind == snapdiff.Renamed && (r.Volumes.Touches(c.From) || r.Volumes.Touches(c.Path) || inTrash || mayLeaveGateway(c)):
 			allowed = append(allowed, r.Allowed([]snapdiff.Change{
 				{Kind: snapdiff.Removed, Path: c.From, Dir: c.Dir, OldPath: c.OldPath, Old: c.Old},
 				{Kind: snapdiff.Added, Path: c.Path, Dir: c.Dir, New: c.New},
@@ -96,6 +98,31 @@ func (r Records) Allowed(changes []snapdiff.Change) (allowed []snapdiff.Change) 
 		}
 	}
 	return allowed
+}
+
+// mayLeaveGateway reports whether a rename may take something out of the tree of an S3 gateway.
+func mayLeaveGateway(c snapdiff.Change) bool {
+	return slices.Contains(nofollow.Names(c.From), ownrecords.S3)
+}
+
+// IsGatewayTree reports whether an entry below the top has the records of an S3 gateway whose key has a path.
+func IsGatewayTree(name string, st *unix.Stat_t) bool {
+	return ownrecords.IsTree(false, name, permissions(st))
+}
+
+// keepsGateway applies the policy to such an entry of the destination. An entry that cannot be examined stays too.
+func (r *run) keepsGateway(d *dir, name string) bool {
+	if name != ownrecords.S3 || d.parent == nil || d.dst == nil || !r.keptRecords.below {
+		return false
+	}
+	if old, err := statIfAny(d.dst, name); err != nil || !IsGatewayTree(name, &old) {
+		return err != nil
+	}
+	if r.Records == KeepRecords || d.src == nil {
+		return true
+	}
+	theirs, err := statIfAny(d.src, name)
+	return err != nil || !IsGatewayTree(name, &theirs)
 }
 
 // inTrash reports whether a path names a removed volume, or leads into one. The monitors are deleting all there.

@@ -1,13 +1,19 @@
 package treecopy
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // checkMounted refuses to delete the copy of a file system that is missing from the source.
@@ -33,27 +39,36 @@ func (r *run) checkMounted() error {
 	return err
 }
 
-// checkMount refuses to change a mount in the destination, if the source shows only what lies under its mountpoint.
-// A snapshot has nothing of other mounts, so a restore or a mirror could not save what it replaces there either.
-func (r *run) checkMount(parent *dir, src, old *node) error {
-	if old == nil || r.DestinationDir == nil && !r.Delete || !old.MountedIn(parent.dst) {
+// checkMount refuses to empty a mount in the destination, if the source shows only what lies under a mountpoint. A restore
+// or a mirror changes no such mount at all, because it could not save what it replaces there in its snapshot.
+func (r *run) checkMount(parent *dir, name string, src, old *node) error {
+	mayBeSlip := r.Delete && !r.skipsChecks() && src.Kind() == unix.S_IFDIR
+	if old == nil || r.DestinationDir == nil && !mayBeSlip || !old.MountedIn(parent.dst) {
 		return nil
 	}
-	if r.DestinationDir != nil || r.roots.inSnapshot || isEmptyDir(src) && !isEmptyDir(old) && !src.MountedIn(parent.src) {
+	if r.DestinationDir != nil || !src.MountedIn(parent.src) && r.deletesMostFilesIn(parent.path(name)) {
 		return nofollow.ErrOtherMount
 	}
 	return nil
 }
 
-// isEmptyDir is false if the directory cannot be read, which the copy then reports.
-func isEmptyDir(n *node) bool {
-	dir, err := n.Descend(nil)
-	if err != nil {
-		return false
+// checkTopMount is checkMount for the roots of a copy from a snapshot, whose paths differ only in that snapshot.
+func (r *run) checkTopMount() error {
+	source, sourceErr := os.Readlink(r.roots.src.ProcPath())
+	destination, destinationErr := os.Readlink(r.roots.dst.ProcPath())
+	if err := cmp.Or(sourceErr, destinationErr); err != nil || !r.Delete || !r.roots.inSnapshot {
+		return err
 	}
-	defer dir.Close()
-	entries, err := dir.List()
-	return err == nil && len(entries) == 0
+	above, inSnapshots, _ := strings.Cut(source, "/"+wire.SnapDirName+"/")
+	_, below, _ := strings.Cut(inSnapshots, "/")
+	if below == "" || filepath.Join(above, below) != destination {
+		return nil
+	}
+	mounts, err := localmount.List()
+	if slices.ContainsFunc(mounts, func(m localmount.Info) bool { return m.Point == destination }) && r.deletesMostFilesIn(".") {
+		return r.refuse(fmt.Sprintf("the snapshot has nothing of the file system that is mounted at %s", r.Destination))
+	}
+	return err
 }
 
 // deletesMostFilesIn walks a directory of the destination. A bare mountpoint need not be empty, since programs may
