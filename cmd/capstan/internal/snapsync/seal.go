@@ -72,13 +72,16 @@ func (r *round) seal(prepare func() (name string, _ error)) error {
 
 // foreignChanges returns where a snapshot of the target differs from r.base, although the copy has not failed there.
 func (r *round) foreignChanges(s Snapshot) (*treecopy.PathSet, error) {
-	sealed, sealedErr := r.target.open(s.Name)
-	defer sealed.Close()
-	source, sourceErr := r.source.open(r.base.Name)
-	defer source.Close()
-	if err := errors.Join(sealedErr, sourceErr); err != nil {
+	sealed, err := r.target.open(s.Name)
+	if err != nil {
 		return nil, err
 	}
+	defer sealed.Close()
+	source, err := r.source.open(r.base.Name)
+	if err != nil {
+		return nil, err
+	}
+	defer source.Close()
 	if !r.addTargetChanges(sealed) {
 		r.touched.paths.Add("", true)
 	}

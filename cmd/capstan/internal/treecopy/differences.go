@@ -15,13 +15,16 @@ func (c *Copy) Differences(ctx context.Context, among, known *PathSet) (*PathSet
 	if err != nil {
 		return nil, err
 	}
-	src, srcErr := c.SourceDir.Descend(nil)
-	defer src.Close()
-	dst, dstErr := c.DestinationDir.Descend(nil)
-	defer dst.Close()
-	if err := errors.Join(inSource(srcErr), inDestination(dstErr)); err != nil {
-		return nil, err
+	src, err := c.SourceDir.Descend(nil)
+	if err != nil {
+		return nil, inSource(err)
 	}
+	defer src.Close()
+	dst, err := c.DestinationDir.Descend(nil)
+	if err != nil {
+		return nil, inDestination(err)
+	}
+	defer dst.Close()
 	root := &dir{src: src, dst: dst, only: among.top(), past: past{doubt: known.top()}}
 	if err := chooseAmong(root); err != nil {
 		return nil, err
