@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/repairlog"
@@ -19,16 +20,25 @@ const shardSumXattr = "ec.crc"
 // checkedBlocks is the most that the check reads at once.
 const checkedBlocks = 256
 
-// lacksAll reports whether the disk returns wrong bytes for all blocks of a large write. That tells an image from
+var zeroBlockSum = crc32.Checksum(make([]byte, BlockBytes), castagnoli)
+
+// noteWrite keeps the last replayed write that can show an image. Blocks of zeros cannot, since unused space has them too.
+func (p *pairing) noteWrite(refs []ref) {
+	if telling := slices.DeleteFunc(slices.Clone(refs), func(r ref) bool { return r.crc == zeroBlockSum }); len(telling) > 1 {
+		p.lastWrite = telling
+	}
+}
+
+// lacksMost reports whether the disk returns wrong bytes for most blocks of a large write. That tells an image from
 // a bad sector. It is for the writes since the last checkpoint, which no token covers.
-func (s *Store) lacksAll(refs []ref) bool {
-	block := make([]byte, BlockBytes)
+func (s *Store) lacksMost(refs []ref) bool {
+	block, wrong := make([]byte, BlockBytes), 0
 	for i, r := range refs {
-		if _, err := s.data.f.ReadAt(block, int64(r.phys)*BlockBytes); err != nil || badIn(block, refs[i:i+1]) < 0 {
-			return false
+		if _, err := s.data.f.ReadAt(block, int64(r.phys)*BlockBytes); err == nil && badIn(block, refs[i:i+1]) >= 0 {
+			wrong++
 		}
 	}
-	return len(refs) > 1
+	return wrong > len(refs)/2
 }
 
 // markMismatch precedes the store's goroutines. Its checkpoints limit the marks that are in memory.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,7 +50,8 @@ func TestAnOlderBlockFileHasWhatItLacksMarked(t *testing.T) {
 			noError(t, s.Checkpoint())
 			image := copyOf(t, dir)
 			putIn(t, s, changed, "new", 2, fill(16<<10, 'n'))
-			putIn(t, s, hidden, "new", 2, fill(16<<10, 's'))
+			// The image has the same bytes in the page of zeros.
+			putIn(t, s, hidden, "new", 2, slices.Concat(fill(12<<10, 's'), make([]byte, BlockBytes)))
 			putIn(t, s, untouched, "small", 2, nil) // its record proves that those before it were durable
 			if checkpoints {
 				noError(t, s.Checkpoint())

@@ -152,7 +152,7 @@ func (s *Store) recover() error {
 
 // beginIncarnation stores the first checkpoint of a writer that appends at end. It frees no block.
 func (s *Store) beginIncarnation(end journal.Mark) (*checkpoint, journal.Header, error) {
-	s.pairing.mismatched = s.pairing.mismatched || s.lacksAll(s.pairing.lastWrite)
+	s.pairing.mismatched = s.pairing.mismatched || s.lacksMost(s.pairing.lastWrite)
 	s.pairing.lastWrite = nil
 	inc := max(end.Inc, s.header.Inc) + 1
 	s.w = journal.NewWriter(end, inc, s.o.Limits)
@@ -184,9 +184,7 @@ func (s *Store) replay(pl *plan) error {
 	p := s.pg(pl.t.PG)
 	for k := range pl.t.Objs {
 		for _, x := range pl.objOps(k) {
-			if len(x.refs) > 0 {
-				s.pairing.lastWrite = slices.Clone(x.refs)
-			}
+			s.pairing.noteWrite(x.refs)
 			for _, r := range x.refs {
 				if err := s.claim(&object{pg: p, name: pl.t.Objs[k].Name}, extent{r.phys, 1}); err != nil {
 					return err
