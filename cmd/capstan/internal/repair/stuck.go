@@ -30,6 +30,7 @@ const (
 	noObstacle obstacle = ""
 	noMember   obstacle = "no member is up (start their OSDs, or revive or give up those PGs)"
 	undecided  obstacle = "outdated (choose a copy of each, as `capstan health` says)"
+	onlyPart   obstacle = "the last member has lost a part of its copy (revive those PGs, as `capstan health` says)"
 	tooFewOSDs obstacle = "fewer OSDs are up than the pool's min_size (start more)"
 )
 
@@ -41,6 +42,8 @@ func obstacleOf(m *clustermap.OSDMap, id wire.PGID, report pgReport) obstacle {
 		return noMember
 	case report.outdated():
 		return undecided
+	case report.Salvaged:
+		return onlyPart
 	case len(cfg.InSync)+len(cfg.Learners) < need && len(m.UpSet(id)) < need:
 		return tooFewOSDs
 	}
@@ -93,7 +96,7 @@ func (s *objectStore) awaitStuck(ctx context.Context) error {
 	for checks := 1; ; checks++ {
 		obstacles := []obstacle{undecided}
 		if s.needsAllPGs && checks >= stuckChecks {
-			obstacles = append(obstacles, noMember, tooFewOSDs)
+			obstacles = append(obstacles, noMember, onlyPart, tooFewOSDs)
 		}
 		// If the monitors do not answer, the next check asks again.
 		if err := s.refuseIfStuck(ctx, obstacles...); errors.Is(err, ErrPGsLeft) {

@@ -21,7 +21,7 @@ func TestTheRepairNamesThePGsThatWouldKeepItWaiting(t *testing.T) {
 	}
 	expect := func(want obstacle, report pgReport) {
 		t.Helper()
-		err := stuckError(s.OSD, map[string]pgReport{"1.0": report}, noMember, undecided, tooFewOSDs)
+		err := stuckError(s.OSD, map[string]pgReport{"1.0": report}, noMember, undecided, onlyPart, tooFewOSDs)
 		if want == noObstacle && err == nil {
 			return
 		}
@@ -38,6 +38,7 @@ func TestTheRepairNamesThePGsThatWouldKeepItWaiting(t *testing.T) {
 	expect(noObstacle, pgReport{})
 	expect(undecided, pgReport{NewerOn: []wire.OSDID{1}})
 	expect(undecided, pgReport{Distrusted: true})
+	expect(onlyPart, pgReport{Salvaged: true})
 
 	pg := wire.PGID{Pool: mon.MetaPool}
 	heir := clustermap.Member{ID: 0, UUID: s.OSD.OSDs[0].UUID}
