@@ -233,7 +233,22 @@ func TestNoRollbackMovesOrDeletesInAnotherMount(t *testing.T) {
 		sh(t, mnt, `grep -qx new shared/after/f; test "$(ls -A shared)" = after; grep -qx newer single`)
 	}
 	refusesFor(t, c, "is a bind mount of", "purge", mnt, "--unused", "1s", "--exclude", mnt+"/project", "--apply")
+	refusesFor(t, c, "is a bind mount of", "purge", "--direct", "/", "--unused", "1s", "--exclude", "/project/data/*", "--apply")
 	sh(t, mnt, "grep -qx new shared/after/f")
+}
+
+func TestACopyAboveAMountKeepsItsRecordsAndOddNames(t *testing.T) {
+	c := harness.Up(t)
+	mnt, local := c.Mount(), t.TempDir()
+	const latin1 = "M\xfcller"
+	sh(t, mnt, "mkdir shared; touch shared/f; mkdir -m 700 .s3")
+	sh(t, local, `mkdir -p {backup,site}/{fs,"$1"} backup/fs/shared; touch backup/fs/shared/f`, latin1)
+	for from, to := range map[string]string{mnt: "/site/fs", mnt + "/shared": "/site/" + latin1} {
+		must(t, unix.Mount(from, local+to, "", unix.MS_BIND, ""))
+		t.Cleanup(func() { must(t, unix.Unmount(local+to, 0)) })
+	}
+	refusesFor(t, c, "has volumes or records", "copy", "--delete", local+"/backup", local+"/site")
+	sh(t, mnt, "test -d .s3; test -f shared/f")
 }
 
 func TestRollbacksKeepTheRecordsOfAGatewayBelowTheirTop(t *testing.T) {
@@ -247,5 +262,10 @@ func TestRollbacksKeepTheRecordsOfAGatewayBelowTheirTop(t *testing.T) {
 	} {
 		c.Must(command...)
 		sh(t, mnt, `test "$(ls project/lab/.s3)" = newer; test ! -e project/lab/file`)
+	}
+	for _, command := range [][]string{{"snap", "restore", mnt + "/project/.snap/s"}, {"undelete", mnt + "/project"}} {
+		sh(t, mnt, "rm -r project/lab; rmdir project/.snap/before-restore-*")
+		c.Must(command...)
+		sh(t, mnt, "test -d project/lab; test ! -e project/lab/.s3/revoked")
 	}
 }

@@ -43,7 +43,7 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 	if err != nil {
 		return err
 	}
-	refusal = cmp.Or(refusal, s.exemptBindMount(mounts))
+	refusal = cmp.Or(refusal, s.exemptBindMount(top, mounts))
 	for _, file := range e.unreadFiles {
 		if isList, err := s.isListForTree(top, file); err != nil {
 			return fmt.Errorf("look for the exclusion %q: %w", file, err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -259,6 +260,7 @@ func (r *run) fill(past, live *node, into *target, depth int) {
 		for _, e := range entries {
 			st, err := live.StatEntry(e.Name)
 			switch {
+			case errors.Is(err, unix.ENOENT) && r.To == "" && isRecords(past, live, e.Name): // as revoked keys would return
 			case errors.Is(err, unix.ENOENT):
 				missing = append(missing, e.Name)
 			case err != nil:
@@ -273,6 +275,15 @@ func (r *run) fill(past, live *node, into *target, depth int) {
 		}
 		r.restore(past, into, missing)
 	}))
+}
+
+// isRecords reports whether an entry of a snapshot was a tree of Capstan's records.
+func isRecords(past, live *node, name string) bool {
+	if !slices.Contains(ownrecords.Trees(), name) {
+		return false
+	}
+	st, err := past.StatEntry(name)
+	return err == nil && ownrecords.IsTree(wire.Ino(live.Ino) == wire.RootIno, name, perm.File{Mode: st.Mode, UID: st.Uid})
 }
 
 func (r *run) fillSubdirectory(past, live *node, into *target, name string, depth int) {

@@ -30,7 +30,7 @@ var (
 	// ofAnyProgram matches the variables of the Go runtime and the C library.
 	ofAnyProgram = regexp.MustCompile(`^(GO(GC|MAXPROCS|MEMLIMIT|DEBUG|TRACEBACK)|TZ|LANG|LC_[A-Z]+|TMPDIR|HOME|PATH)$`)
 	// expansion finds what a shell would expand. A $ within a name is usual, as in *$py.class.
-	expansion = regexp.MustCompile(`(?:^|[^\\])(\$\{[^}]{0,200}\}|\$\([^)]{0,200}\))|(?:^|[\s"'/={,._-])(\$[A-Za-z_]\w*(?:\.\S{2,3})?)`)
+	expansion = regexp.MustCompile(`(?:^|[^\\])(\$\{[^}]{0,200}\}|\$\((?:[^)]{0,200}\)|[^)]{200})|\x60[^\x60]{1,200}\x60)|(?:^|[\s"'/={,._-])(\$[A-Za-z_]\w*(?:\.\S{2,3})?)`)
 	// ofWindows matches the names that Windows leaves at the top of a disk.
 	ofWindows     = regexp.MustCompile(`(?i)^\$(recycle\.bin|windows\.~..)$`)
 	ownAssignment = regexp.MustCompile(`(CAPSTAN_[A-Z_]+)=`)

@@ -64,6 +64,7 @@ func TestEveryLineMustHaveItsEffect(t *testing.T) {
 		"CAPSTAN_OPTS=\"--exclude a\" \\\n\"-b\"":       "line 1: systemd would join",
 		"CAPSTAN_OPTS=--exclude /s/$keep-*":             "line 1: $keep is not expanded",
 		"CAPSTAN_OPTS=--exclude ${A:-b}*":               "line 1: ${A:-b} is not expanded",
+		"CAPSTAN_OPTS=--exclude `hostname`":             "line 1: `hostname` is not expanded",
 		"CAPSTAN_OPTS=--exclude $KEEP":                  "line 1: $KEEP is not expanded",
 		"CAPSTAN_OPTS=--exclude $(cat list)":            "line 1: $(cat list) is not expanded",
 		"DIR=/s\nCAPSTAN_OPTS=\"--exclude ${DIR}/env\"": "line 2: $DIR is not expanded",

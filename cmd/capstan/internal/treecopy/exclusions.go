@@ -215,7 +215,7 @@ func (c *Copy) deletesIn(rules exclude.List, name string, isDir bool) bool {
 
 // matchesIn lists the paths that a pattern matches from the top of a directory, as far as the shell has its syntax.
 func matchesIn(dir, pattern string) []string {
-	paths, err := fs.Glob(os.DirFS(dir), strings.Trim(pattern, "/"))
+	paths, err := fs.Glob(byteFS(dir), strings.Trim(pattern, "/"))
 	if err != nil {
 		return nil
 	}

@@ -71,6 +71,16 @@ func FindRecords(dir *nofollow.Node) (r Records, _ error) {
 	return r, err
 }
 
+// hasRecords reports whether a directory is /volumes, or has that or a tree of records among its entries.
+func hasRecords(dir *node) (bool, error) {
+	r, err := FindRecords(dir)
+	if err != nil || r.volumes == "" {
+		return len(r.trees) > 0, err
+	}
+	st, err := statIfAny(dir, r.volumes)
+	return len(r.trees) > 0 || st.Mode != 0, err
+}
+
 // InTree reports whether a path from the directory names one of its trees of records, or leads into one.
 func (r Records) InTree(below string) bool {
 	first, _, _ := strings.Cut(below, "/")
@@ -110,19 +120,29 @@ func IsGatewayTree(name string, st *unix.Stat_t) bool {
 	return ownrecords.IsTree(false, name, permissions(st))
 }
 
-// keepsGateway applies the policy to such an entry of the destination. An entry that cannot be examined stays too.
+// keepsGateway applies the policy to such an entry, and keeps a rollback from reviving a tree that was removed. An
+// entry that cannot be examined stays too.
 func (r *run) keepsGateway(d *dir, name string) bool {
-	if name != ownrecords.S3 || d.parent == nil || d.dst == nil || !r.keptRecords.below {
+	if name != ownrecords.S3 || !r.keptRecords.below {
 		return false
 	}
-	if old, err := statIfAny(d.dst, name); err != nil || !IsGatewayTree(name, &old) {
-		return err != nil
+	isTreeIn := func(dir *node) (bool, error) {
+		if dir == nil {
+			return false, nil
+		}
+		st, err := statIfAny(dir, name)
+		return IsGatewayTree(name, &st), err
 	}
-	if r.Records == KeepRecords || d.src == nil {
+	ours, oursErr := isTreeIn(d.dst)
+	theirs, theirsErr := isTreeIn(d.src)
+	switch isTop := d.parent == nil; {
+	case oursErr != nil || theirsErr != nil:
 		return true
+	case r.Records == KeepRecords, r.Pick != nil && !isTop:
+		return ours || theirs
+	default:
+		return ours && !theirs && !isTop // findKeptRecords has judged the top
 	}
-	theirs, err := statIfAny(d.src, name)
-	return err != nil || !IsGatewayTree(name, &theirs)
 }
 
 // inTrash reports whether a path names a removed volume, or leads into one. The monitors are deleting all there.

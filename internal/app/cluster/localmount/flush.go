@@ -26,7 +26,7 @@ func FlushAndUnmount(ctx context.Context, dir string, warn func(error)) error {
 func FlushAround(ctx context.Context, dir string, warn func(error), unmount func() error) error {
 	var status mountStatus
 	m, err := At(dir)
-	if err != nil || m == nil || !m.isCapstan() {
+	if err != nil || m == nil || !m.IsCapstan() {
 		return unmount() // which explains
 	}
 	if err := m.awaitStatus(ctx, &status); err != nil {

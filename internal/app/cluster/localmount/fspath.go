@@ -47,7 +47,7 @@ func PlaceOf(dir string) Place {
 	if err != nil || m == nil {
 		return Place{}
 	}
-	if !m.isCapstan() {
+	if !m.IsCapstan() {
 		return Place{m.Dev, filepath.Join(m.Root, strings.TrimPrefix(dir, m.Point))}
 	}
 	live, below := cutSnapshot(dir)

@@ -43,7 +43,7 @@ func (m *Info) label() (l mountLabel, ok bool) {
 
 // MayBelongTo reports whether this is a Capstan mount that is not labelled as another cluster's.
 func (m *Info) MayBelongTo(cluster string) bool {
-	if !m.isCapstan() {
+	if !m.IsCapstan() {
 		return false
 	}
 	l, ok := m.label()

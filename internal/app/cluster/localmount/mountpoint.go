@@ -30,7 +30,7 @@ func CheckMountpoint(dir string) error {
 		case mountUnresponsive:
 			return fmt.Errorf("mountpoint %s holds a mount that does not answer: `capstan umount --force %s` gives it up", dir, printable.Word(dir))
 		}
-		if !m.isCapstan() {
+		if !m.IsCapstan() {
 			return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (-o overmount mounts on top of it)", dir, m.Type)
 		}
 		return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (capstan umount %s)", dir, m.Type, printable.Word(dir))
@@ -56,7 +56,7 @@ func IsAutomount(dir string) bool {
 // Covers reports whether a mount at dir would cover a file system other than Capstan.
 func Covers(dir string) bool {
 	m, err := At(dir)
-	return err == nil && m != nil && !m.isCapstan()
+	return err == nil && m != nil && !m.IsCapstan()
 }
 
 // Claim makes this user's mount processes take turns at one mountpoint.
@@ -89,7 +89,7 @@ const probeTimeout = 5 * time.Second
 // probe determines the state of a mount by opening its root. A stat would not do: the kernel may
 // answer it from cached attributes.
 func (m *Info) probe() mountState {
-	if !m.isCapstan() {
+	if !m.IsCapstan() {
 		return mountAlive
 	}
 	opened := make(chan error, 1)
@@ -114,7 +114,7 @@ func (m *Info) probe() mountState {
 // ClearDead detaches a mount at dir whose process is gone, and leaves any other alone.
 func ClearDead(dir string) (cleared bool, err error) {
 	m, err := At(dir)
-	if err != nil || m == nil || !m.isCapstan() {
+	if err != nil || m == nil || !m.IsCapstan() {
 		return false, err
 	}
 	root, _, err := guard.OpenRoot(m.Point) // keeps its device number from going to another mount

@@ -76,7 +76,7 @@ func isGone(err error) bool {
 func pointsOf(socket string) (points []string, _ error) {
 	all, err := List()
 	for _, m := range all {
-		if m.isCapstan() && ControlSocket(m.Dev) == socket && m.isOnTop() {
+		if m.IsCapstan() && ControlSocket(m.Dev) == socket && m.isOnTop() {
 			points = append(points, m.Point)
 		}
 	}

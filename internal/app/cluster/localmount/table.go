@@ -40,7 +40,7 @@ func Holding(path string) (*Info, error) {
 // Containing finds the Capstan mount that contains path. It only compares names, so it cannot hang.
 func Containing(path string) (*Info, error) {
 	best, err := containing(path)
-	if err == nil && (best == nil || !best.isCapstan()) {
+	if err == nil && (best == nil || !best.IsCapstan()) {
 		return nil, fmt.Errorf("%s lies on no Capstan mount (symbolic links to one are not followed)", path)
 	}
 	return best, err
@@ -66,7 +66,8 @@ func containing(path string) (*Info, error) {
 	return best, nil
 }
 
-func (m *Info) isCapstan() bool { return m.Type == "fuse.capstan" }
+// IsCapstan reports whether the mount shows a Capstan file system.
+func (m *Info) IsCapstan() bool { return m.Type == "fuse.capstan" }
 
 // Info is one line of /proc/self/mountinfo.
 type Info struct {
@@ -107,7 +108,7 @@ func unescape(s string) string {
 func Mountpoints() (points []string, _ error) {
 	all, err := List()
 	for _, m := range all {
-		if m.isCapstan() {
+		if m.IsCapstan() {
 			points = append(points, m.Point)
 		}
 	}
