@@ -50,7 +50,12 @@ func restoreSecondOfTwo(t *testing.T, c *site.Cluster) {
 	second.Stop(syscall.SIGTERM)
 	second.Must("mv var/lib/capstan/mon.node2 aside")
 	second.Must("capstan mon restore " + backup + " --data var/lib/capstan/mon.node2 --without osd.0")
+	// The monitors may have no record of writes that are so recent. If the older disk then booted first, its PGs
+	// would wait for `pg revive`.
+	first.Stop(syscall.SIGTERM)
 	second.Start()
+	awaitOutput(t, second.Node, "capstan status", `(?ms)^osd\.0 +DOWN.*^osd\.1 +up`)
+	first.Start()
 	awaitReplicas()
 	client.Mount()
 	client.Must("grep -q kept mnt/file")
