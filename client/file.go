@@ -173,9 +173,6 @@ func (c *Client) fsync(k *Caller, f *File, dataOnly bool) error {
 	}
 	o := c.on(k, f)
 	defer o.End()
-	if m := f.h.Inode.Mapping; m.MayBeDirty() && !dataOnly { // an msync comes as an fdatasync, and may cover only a range
-		m.NoteClean()
-	}
 	if err := c.kernel.BeforeFsync(o, f.h.Inode); err != nil {
 		return err
 	}

@@ -229,6 +229,31 @@ func TestAReturnKeepsTheStoresThatPrecedeADeletion(t *testing.T) {
 	}
 }
 
+// A hole punch has reached the OSDs, so the copy that precedes it must outlast a conflict in another file.
+func TestAReturnKeepsTheWritesThatPrecedeAHolePunch(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
+	host, other := c.NewHost(t), c.Mount()
+	mnt := host.Mount("--dirty-expire", "1m")
+	sh(t, mnt, "seq 9999 | tee log copy >original; sync log copy original .")
+	log, copied, original := openToWrite(t, mnt+"/log"), openToWrite(t, mnt+"/copy"), openToWrite(t, mnt+"/original")
+	_, logErr := log.WriteString("begun")
+	_, copyErr := copied.WriteString("copied")
+	must(t, errors.Join(logErr, copyErr, unix.Fallocate(int(original.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 8192)))
+
+	host.Cut()
+	must(t, os.Truncate(other+"/log", 0))
+	host.Heal()
+	must(t, copied.Sync())
+	expectPrefix(t, other+"/copy", "copied")
+}
+
+func openToWrite(t *testing.T, path string) *os.File {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	must(t, err)
+	t.Cleanup(func() { t.Logf("close after the outage: %v", f.Close()) })
+	return f
+}
+
 func TestAReturnDropsTheStoresUnderALockThatAnotherHostHasTaken(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "5s", "--revoke-deadline", "2s"))
 	host, other := c.NewHost(t), c.Mount()

@@ -267,7 +267,10 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 		if !in.Locks.Excludes(hole.Off, hole.End) { // a repetition could zero what another host has written since
 			o.Reach(mountstate.Uncertain)
 		}
-		err = f.punch(o, in, hole)
+		by, at := in.LatestWrite()
+		if err = f.punch(o, in, hole); err == nil {
+			f.Env.Reached.NoteRemoval(by, at)
+		}
 	}
 	// The blocks of a concurrent write may not be at the OSDs yet.
 	undisturbed := err == nil && in.Blocks.Version() == version && in.Buffer == nil && in.Use.Writes() == 1

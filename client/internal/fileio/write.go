@@ -239,7 +239,9 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 	}
 	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed
 	life, losses := f.Sessions.Life, in.Errors.Seq()
+	by, at := in.LatestWrite()
 	if err = f.Data.WriteThrough(o, in, data, r.Off, room); err == nil {
+		f.Env.Reached.Note(by, at)
 		in.Wrote(r)
 		o.Reach(mountstate.Written)
 	} else if _, _, inFirst := in.Layout.Locate(r.Off); inFirst < r.Len() && life == f.Sessions.Life {
@@ -305,7 +307,9 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 		default:
 			in.Use.BeginWrite()
 			defer in.EndWrite()
+			by, at := in.LatestWrite()
 			if err = f.Data.WriteThrough(o, in, data, off, room); err == nil {
+				f.Env.Reached.Note(by, at)
 				StoredPages(in, r)
 			}
 			return err

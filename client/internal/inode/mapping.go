@@ -80,16 +80,14 @@ func (m *Mapping) GotFb() { m.epoch++ }
 // Fills counts what may have given the kernel pages.
 func (m *Mapping) Fills() uint64 { return m.fills }
 
-// Fill records that the kernel has new pages, which a mapping may dirty.
+// Fill records that the kernel has new pages, which a mapping may dirty. Only a drop proves all pages clean, since
+// the kernel does not say which range an fsync covers.
 func (m *Mapping) Fill() {
 	if !m.MayBeDirty() {
-		m.NoteClean()
+		m.cleanAt = m.Inode.table.Env.NextOrder()
 	}
 	m.fills++
 }
-
-// NoteClean records that no earlier store is left to write back.
-func (m *Mapping) NoteClean() { m.cleanAt = m.Inode.table.Env.NextOrder() }
 
 // Stores describes those that the kernel's pages may hold.
 func (m *Mapping) Stores() author.Stores { return author.Stores{Any: true, Since: m.cleanAt} }

@@ -40,7 +40,8 @@ func (i Intent) Removes() bool { return i.destroys && i.removes }
 //
 //   - a change through an open file that has lost its locks or its data;
 //   - any change by a program that has lost a lock, until it closes that file;
-//   - a call that has waited through a reclaim in which its program lost a change or a lock;
+//   - a call that has waited through a reclaim in which its program lost a change or a lock, except for the
+//     write-back of stores, on which the reclaim has decided;
 //   - a call that destroys something older than a loss of its program, until that knows of the loss;
 //   - anybody's removal of an older file, if it has waited through a reclaim that lost a change.
 func (e *Env) Admit(call Intent) error {
@@ -52,7 +53,7 @@ func (e *Env) Admit(call Intent) error {
 	switch {
 	case len(e.Holders.LostBy(call.By)) > 0,
 		call.pagesOf != 0 && e.Holders.GuardsPages(call.pagesOf),
-		call.reclaims < e.lossy.reclaims && e.lossy.cuts.Covers(&author.Processes{}, call.By, author.Last),
+		!call.WritesBack() && call.reclaims < e.lossy.reclaims && e.lossy.cuts.Covers(&author.Processes{}, call.By, author.Last),
 		call.destroys && e.Losses.Protects(call.born, call.By):
 		return ErrLost
 	case !call.Removes() || !e.heldUp(call) || !call.born.Before(e.lossy.at):

@@ -48,10 +48,10 @@ func (r *reclaim) replay(o *op.Op) {
 	}
 	for _, x := range r.releases {
 		if !unborn[x.ino] {
-			r.checkRelease(o, x, steps, existing)
+			r.checkRelease(o, x, steps, files)
 		}
 	}
-	mapped := mappedBy(existing, anybody)
+	mapped := mappedBy(files, anybody)
 	if len(steps) > 1 || len(mapped) > 0 {
 		r.eachFile(o, existing, r.checkData)
 	}
@@ -261,8 +261,7 @@ func (r *reclaim) checkRelease(o *op.Op, x release, steps []step, files []*stran
 	mayHaveHadIt := func(by author.Author) bool { return r.processes.UnderLock(by, holder) || r.processes.LeftNoTrace(by) }
 	hasSteps := slices.ContainsFunc(steps, func(s step) bool { return s.at <= x.At && slices.ContainsFunc(s.authors(), mayHaveHadIt) })
 	mapped := mappedBy(files, func(f *strandedFile, by author.Author) bool {
-		stores := f.in.Mapping.Stores()
-		return stores.Since <= x.At && mayHaveHadIt(by) && !r.mayPrecedeRemoval(by, stores)
+		return f.in.Mapping.Stores().Since <= x.At && mayHaveHadIt(by) && !r.mayHoldLastCopy(f)
 	})
 	if !hasSteps && len(mapped) == 0 {
 		return

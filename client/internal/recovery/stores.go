@@ -60,12 +60,18 @@ func (r *reclaim) mayPrecedeRemoval(by author.Author, s author.Stores) bool {
 	return s.Any && (s.Since == 0 || r.Env.Reached.RemovalBeyond(by, s.Since))
 }
 
+// mayHoldLastCopy is mayPrecedeRemoval for the pages of a file, which all its mappers share.
+func (r *reclaim) mayHoldLastCopy(f *strandedFile) bool {
+	m := f.in.Mapping
+	return slices.ContainsFunc(m.Mappers(), func(by author.Author) bool { return r.mayPrecedeRemoval(by, m.Stores()) })
+}
+
 // checkMappers drops the stores of each program that has lost a change, because they may erase the original of what is
 // lost. Like writes, they stay if the cluster has a removal that may follow them. checkMappers reports whether it has
 // dropped any pages.
 func (r *reclaim) checkMappers(o *op.Op, files []*strandedFile) (dropped bool) {
 	isCut := func(f *strandedFile, by author.Author) bool {
-		return r.cuts.Covers(r.processes, by, author.Last) && !r.mayPrecedeRemoval(by, f.in.Mapping.Stores())
+		return r.cuts.Covers(r.processes, by, author.Last) && !r.mayHoldLastCopy(f)
 	}
 	for !r.over() {
 		r.spreadCuts()
