@@ -249,6 +249,13 @@ func TestACopyAboveAMountKeepsItsRecordsAndOddNames(t *testing.T) {
 	}
 	refusesFor(t, c, "has volumes or records", "copy", "--delete", local+"/backup", local+"/site")
 	sh(t, mnt, "test -d .s3; test -f shared/f")
+
+	sh(t, local, "mkdir backup/fs/.s3; touch backup/fs/.s3/forged")
+	refusesFor(t, c, "has volumes or records", "copy", local+"/backup", local+"/site")
+	sh(t, mnt, "test ! -e .s3/forged; mkdir shared/lab; mkdir -m 700 shared/lab/.s3; touch shared/lab/.s3/key")
+	c.Must("copy", "--delete", "--exclude", "/fs", local+"/backup/.", local+"/site")
+	refusesFor(t, c, "own records", "copy", "--delete", local+"/backup/fs/shared", mnt+"/shared/lab/.s3")
+	sh(t, mnt, "test -f shared/lab/.s3/key")
 }
 
 func TestRollbacksKeepTheRecordsOfAGatewayBelowTheirTop(t *testing.T) {

@@ -1,81 +1,146 @@
 package scratch
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"path"
 	"slices"
+	"strings"
+	"time"
 
-	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/internal/base/fnmatch"
 )
 
-// exemptBindMount returns a refusal if an exempt path is a bind mount of a directory that the walk meets under another
-// path, at which it is not exempt. The walk does not pass through this host's mounts.
-func (s *sweep) exemptBindMount(top wire.Ino, mounts []localmount.Info) error {
-	paths, rules := s.exclude.paths, s.exclude.rules
-	trees := [][]string{components(paths.fromRoot)} // with --direct, the tree has no path on this host
-	if onHost, holder := placeInMount(mounts, paths.resolved, false); holder.IsCapstan() {
-		trees = append(trees, onHost)
-	} else if !path.IsAbs(paths.fromRoot) {
+// The walk does not pass through this host's mounts. So an exclusion that names files through a bind mount, or through
+// a mount of a subdirectory, would miss them under the path at which the walk meets them.
+
+// mountPatience ends the wait for a mount that hangs.
+const mountPatience = 5 * time.Second
+
+// An alias is a mountpoint that shows another directory of the file system than lies under it.
+type alias struct {
+	point  string // on this host
+	hidden string // the path of the mountpoint in the file system; empty if it lies in another one
+	shown  string // the path in the file system
+}
+
+// hostAliases leaves out the mounts that do not answer.
+func hostAliases(cluster string) (aliases []alias) {
+	ctx, stop := context.WithTimeout(context.Background(), mountPatience)
+	defer stop()
+	mounts := localmount.OfCluster(ctx, cluster)
+	found := make(chan alias, len(mounts))
+	for _, m := range mounts {
+		go func() { found <- aliasOf(m, mounts) }()
+	}
+	timeout := time.After(mountPatience)
+	for range mounts {
+		select {
+		case a := <-found:
+			if a.shown != "" && a.shown != cmp.Or(a.hidden, "/") {
+				aliases = append(aliases, a)
+			}
+		case <-timeout:
+			return aliases
+		}
+	}
+	return aliases
+}
+
+func aliasOf(m localmount.Info, all []localmount.Info) alias {
+	a := alias{point: m.Point, shown: localmount.PathInFileSystem(m.Point)}
+	if slices.ContainsFunc(all, func(outer localmount.Info) bool { return strings.HasPrefix(m.Point, outer.Point+"/") }) {
+		if above := localmount.PathInFileSystem(path.Dir(m.Point)); above != "" {
+			a.hidden = path.Join(above, path.Base(m.Point))
+		}
+	}
+	return a
+}
+
+// findAliasSlip returns a refusal if an exclusion covers something in the tree only through an alias.
+func (e Exemptions) findAliasSlip(cluster string) error {
+	if len(e.rules) == 0 || !path.IsAbs(e.paths.fromRoot) {
 		return nil
 	}
-	for _, m := range mounts {
-		if !m.IsCapstan() {
-			continue
+	return e.aliasSlip(hostAliases(cluster))
+}
+
+func (e Exemptions) aliasSlip(aliases []alias) error {
+	written := map[string]bool{} // as paths in the file system
+	var patterns [][]string
+	for _, pattern := range e.patterns {
+		for _, choice := range exclude.Choices(pattern) {
+			for _, names := range e.paths.fullPaths(exclude.Bare(choice)) {
+				written[path.Join(names...)] = true
+				patterns = append(patterns, names)
+			}
 		}
-		place, holder := placeInMount(mounts, m.Point, true)
-		for _, tree := range trees {
-			below, showsTree := cutNames(components(m.Root), tree)
-			shown := path.Join(below...)
-			if !showsTree || shown == "" || rules.Covers(shown, true) {
-				continue
-			}
-			exempt := slices.ContainsFunc(rules, func(r *exclude.Rule) bool { return path.Clean(exclude.Bare(r.Text)) == m.Point })
-			if point, inTree := cutNames(place, tree); !exempt && inTree && len(point) > 0 && m.Dev == holder.Dev {
-				var err error
-				if exempt, err = s.coversOnlyAlias(top, path.Join(point...), shown); err != nil {
-					return err
-				}
-			}
-			if exempt {
-				return fmt.Errorf("an exclusion covers files in %q, which is a bind mount of %q: exclude them by that path too",
-					m.Point, path.Join(paths.given, shown))
+	}
+	tree := components(e.paths.fromRoot)
+	for _, a := range aliases {
+		for _, meant := range e.meantThrough(a, patterns) {
+			below, inTree := cutMatching(meant, tree)
+			isCovered := inTree && len(below) > 0 && e.rules.Covers(path.Join(below...), true)
+			if inTree && !isCovered && !written[path.Join(meant...)] {
+				return fmt.Errorf("an exclusion covers files in %q, which is a bind mount of %q: exclude %q too",
+					a.point, a.shown, "/"+path.Join(meant...))
 			}
 		}
 	}
 	return nil
 }
 
-// coversOnlyAlias reports whether the exclusions cover a directory or one of its entries only under another path.
-func (s *sweep) coversOnlyAlias(top wire.Ino, alias, dir string) (covers bool, _ error) {
-	rules := s.exclude.rules
-	if rules.Covers(alias, true) {
-		return true, nil
+// meantThrough translates the patterns that lead through an alias to paths in the file system.
+func (e Exemptions) meantThrough(a alias, patterns [][]string) (meant [][]string) {
+	shown, names := components(a.shown), [][]string{components(a.hidden)}
+	if _, holdsTree := cutNames(components(e.paths.resolved), components(a.point)); !holdsTree { // else addTo has done it
+		names = append(names, components(a.point))
 	}
-	err := s.session.Do("walk", func(c *vfs.Call) error {
-		found, ino, err := entryAt(c, top, components(dir))
-		if err != nil || !found.IsDir {
-			return err
+	below, inTree := cutNames(components(a.hidden), components(e.paths.fromRoot))
+	if inTree && len(below) > 0 && e.rules.Covers(path.Join(below...), true) {
+		meant = append(meant, shown)
+	}
+	for _, name := range names {
+		for _, pattern := range patterns {
+			if rest, leadsThere := cutMatching(pattern, name); leadsThere && len(name) > 0 && len(pattern) >= len(name) {
+				meant = append(meant, slices.Concat(shown, rest))
+			}
 		}
-		return c.EachEntry(ino, func(e client.DirEntry) {
-			covers = covers || rules.Covers(alias+"/"+e.Name, true) && !rules.Covers(dir+"/"+e.Name, true)
-		})
-	})
-	return covers, err
+	}
+	return meant
 }
 
-// placeInMount returns the names that lead to a path of this host within its file system, and the mount that shows the
-// path. With hidden, a mountpoint stands for the directory that its mount hides.
-func placeInMount(mounts []localmount.Info, name string, hidden bool) (place []string, holder localmount.Info) {
-	names := components(name)
-	for _, m := range mounts {
-		below, holds := cutNames(names, components(m.Point))
-		if holds && len(m.Point) >= len(holder.Point) && (len(below) > 0 || !hidden) {
-			place, holder = slices.Concat(components(m.Root), below), m
+// fullPaths returns the ways to read a pattern with a slash as a whole path, of this host or of the file system.
+func (t treePaths) fullPaths(pattern string) (all [][]string) {
+	names := components(pattern)
+	if !strings.Contains(strings.TrimSuffix(pattern, "/"), "/") || strings.Trim(pattern, "/*") == "" {
+		return nil
+	}
+	all = append(all, slices.Concat(components(t.fromRoot), names))
+	if path.IsAbs(pattern) {
+		all = append(all, names)
+		if inside := t.inFileSystem(names); inside != nil {
+			all = append(all, inside)
 		}
 	}
-	return place, holder
+	return all
+}
+
+// cutMatching returns the rest of a pattern whose first names match a path. A pattern that ends above the path matches too.
+func cutMatching(pattern, names []string) (rest []string, matches bool) {
+	n := min(len(pattern), len(names))
+	for i := range n {
+		if pattern[i] == names[i] {
+			continue
+		} else if !strings.ContainsAny(pattern[i], `*?[\`) {
+			return nil, false
+		}
+		if matches, err := fnmatch.Match(pattern[i], names[i]); err != nil || !matches {
+			return nil, false
+		}
+	}
+	return pattern[n:], true
 }

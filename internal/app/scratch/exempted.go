@@ -11,7 +11,6 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/inowalk"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/exclude"
@@ -20,7 +19,7 @@ import (
 )
 
 // checkExemptions stops a run whose exclusions would not keep what they name. A preview goes on with a warning.
-func (s *sweep) checkExemptions(top wire.Ino) error {
+func (s *sweep) checkExemptions(top wire.Ino, cluster string) error {
 	e := s.exclude
 	if e.whole != "" {
 		return nil
@@ -39,11 +38,7 @@ func (s *sweep) checkExemptions(top wire.Ino) error {
 	if _, void := errors.AsType[*exclude.Void](refusal); refusal != nil && !void {
 		return refusal
 	}
-	mounts, err := localmount.List()
-	if err != nil {
-		return err
-	}
-	refusal = cmp.Or(refusal, s.exemptBindMount(top, mounts))
+	refusal = cmp.Or(refusal, e.findAliasSlip(cluster))
 	for _, file := range e.unreadFiles {
 		if isList, err := s.isListForTree(top, file); err != nil {
 			return fmt.Errorf("look for the exclusion %q: %w", file, err)

@@ -101,7 +101,7 @@ func (s *sweep) run(ctx context.Context, session *vfs.Session, tree Tree, p plan
 		if err != nil {
 			return fmt.Errorf("%s: %w", tree.Path, err)
 		}
-		if err := s.checkExemptions(ino); err != nil {
+		if err := s.checkExemptions(ino, c.Cluster().String()); err != nil {
 			return err
 		}
 		if err := s.keepUnreached(ino, c.RootPath); err != nil {

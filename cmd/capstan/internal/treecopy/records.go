@@ -35,7 +35,6 @@ const (
 // Records are those of Capstan's own that a directory in a mount has.
 type Records struct {
 	trees   []string // the names of entries
-	below   bool     // any directory below may have the tree of an S3 gateway
 	volumes string   // the path of /volumes, if that is the directory or an entry
 
 	adoptions Adoptions // a copy refuses to remove those that have been renamed
@@ -49,7 +48,6 @@ func FindRecords(dir *nofollow.Node) (r Records, _ error) {
 	if !inCluster(dir) {
 		return r, nil
 	}
-	r.below = true
 	inRoot := wire.Ino(dir.Ino) == wire.RootIno
 	for _, name := range ownrecords.Trees() {
 		st, err := statIfAny(dir, name)
@@ -71,14 +69,32 @@ func FindRecords(dir *nofollow.Node) (r Records, _ error) {
 	return r, err
 }
 
-// hasRecords reports whether a directory is /volumes, or has that or a tree of records among its entries.
-func hasRecords(dir *node) (bool, error) {
-	r, err := FindRecords(dir)
-	if err != nil || r.volumes == "" {
-		return len(r.trees) > 0, err
+// mayChangeRecords reports whether a copy of src into a mount below the destination could change or remove its records or
+// volumes.
+func (r *run) mayChangeRecords(mount, src *node) (bool, error) {
+	records, err := FindRecords(mount)
+	if err != nil || !inCluster(mount) {
+		return false, err
 	}
-	st, err := statIfAny(dir, r.volumes)
-	return len(r.trees) > 0 || st.Mode != 0, err
+	if tree, err := TreeAround(mount); err != nil || tree != "" || records.volumes == "." {
+		return true, err
+	}
+	names := records.trees
+	if records.volumes != "" {
+		names = append(slices.Clip(names), records.volumes)
+	}
+	for _, name := range names {
+		ours, oursErr := statIfAny(mount, name)
+		theirs, theirsErr := statIfAny(src, name)
+		if err := errors.Join(oursErr, theirsErr); err != nil || ours.Mode != 0 && (r.Delete || theirs.Mode != 0) {
+			return true, err
+		}
+	}
+	if !r.Delete {
+		return false, nil
+	}
+	volumes, err := FindVolumes(mount, src, ReplaceRecords)
+	return len(volumes) > 0, err
 }
 
 // InTree reports whether a path from the directory names one of its trees of records, or leads into one.
@@ -123,7 +139,7 @@ func IsGatewayTree(name string, st *unix.Stat_t) bool {
 // keepsGateway applies the policy to such an entry, and keeps a rollback from reviving a tree that was removed. An
 // entry that cannot be examined stays too.
 func (r *run) keepsGateway(d *dir, name string) bool {
-	if name != ownrecords.S3 || !r.keptRecords.below {
+	if name != ownrecords.S3 || r.Records == MirrorRecords || d.dst == nil || !inCluster(d.dst) {
 		return false
 	}
 	isTreeIn := func(dir *node) (bool, error) {
@@ -263,7 +279,7 @@ func checkTree(dst, src *node) error {
 	return inSource(err)
 }
 
-// TreeAround names the tree of records in the root that a directory lies in, or returns "".
+// TreeAround names the tree of records that a directory lies in, or returns "".
 func TreeAround(dir *nofollow.Node) (string, error) {
 	if !inCluster(dir) {
 		return "", nil
@@ -275,11 +291,11 @@ func TreeAround(dir *nofollow.Node) (string, error) {
 			return "", err
 		}
 		for _, name := range ownrecords.Trees() {
-			if wire.Ino(above.Ino) != wire.RootIno {
-				break
+			inRoot := wire.Ino(above.Ino) == wire.RootIno
+			if !ownrecords.IsTree(inRoot, name, permissions(&below)) {
+				continue
 			}
-			st, err := statIfAny(dir, up+"/"+name)
-			if err != nil || st.Ino == below.Ino && ownrecords.IsTree(true, name, permissions(&st)) {
+			if st, err := statIfAny(dir, up+"/"+name); err != nil || st.Ino == below.Ino {
 				return name, err
 			}
 		}

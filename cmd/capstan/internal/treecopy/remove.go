@@ -116,7 +116,7 @@ func (c *copier) removeNow(ctx context.Context, d *dir, name string) error {
 
 // Remove deletes a tree that a copier has made, whatever its modes and flags. It returns the first error.
 func Remove(ctx context.Context, parent *nofollow.Node, name string) (first error) {
-	c := &Copy{Jobs: 1, Delete: true, OnFailure: func(path string, err error) { first = cmp.Or(first, nofollow.Wrap(path, err)) }}
+	c := &Copy{Jobs: 1, Delete: true, Records: MirrorRecords, OnFailure: func(path string, err error) { first = cmp.Or(first, nofollow.Wrap(path, err)) }}
 	x := &copier{run: &run{Copy: c, ctx: ctx, roots: &roots{}, uid: uint32(os.Geteuid())}}
 	err := x.removeNow(ctx, &dir{dst: parent}, name)
 	return cmp.Or(first, err)

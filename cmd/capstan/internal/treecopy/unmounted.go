@@ -42,20 +42,19 @@ func (r *run) checkMounted() error {
 // checkMount refuses to empty a mount in the destination, if the source shows only what lies under a mountpoint. A restore
 // or a mirror changes no such mount at all, because it could not save what it replaces there in its snapshot.
 func (r *run) checkMount(parent *dir, name string, src, old *node) error {
-	mayDelete := r.Delete && src.Kind() == unix.S_IFDIR
-	if old == nil || r.DestinationDir == nil && !mayDelete || !old.MountedIn(parent.dst) {
+	if old == nil || r.DestinationDir == nil && (src.Kind() != unix.S_IFDIR || old.Kind() != unix.S_IFDIR) || !old.MountedIn(parent.dst) {
 		return nil
 	}
 	if r.DestinationDir != nil {
 		return nofollow.ErrOtherMount
 	}
 	const ownCopy = "exclude this directory, and name it as the destination of another copy"
-	if has, err := hasRecords(old); err != nil {
+	if has, err := r.mayChangeRecords(old, src); err != nil {
 		return err
 	} else if has { // the run knows only the records at its top
 		return fmt.Errorf("%w, which has volumes or records of Capstan: %s", nofollow.ErrOtherMount, ownCopy)
 	}
-	if !r.skipsChecks() && !src.MountedIn(parent.src) && r.deletesMostFilesIn(parent.path(name)) {
+	if r.Delete && !r.skipsChecks() && !src.MountedIn(parent.src) && r.deletesMostFilesIn(parent.path(name)) {
 		return fmt.Errorf("%w, and the copy would delete most of its files that are not excluded: %s", nofollow.ErrOtherMount, ownCopy)
 	}
 	return nil
