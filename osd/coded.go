@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/shards"
-	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,9 +30,15 @@ func (p *pg) newCoder() *coder.Coder {
 			_, head := wire.ParseLayer(name)
 			return p.queues[name] == nil && p.queues[head] == nil
 		},
-		HasRoom: func(n uint64) bool { return p.fullness() == space.HasRoom && p.o.space.Fits(n) },
+		HasRoom: p.hasRoomToExpand,
 		Append:  func(name string, muts []wire.ObjOp) { p.logOwn(layers.Change{Name: name, Muts: muts}) },
 	})
+}
+
+// hasRoomToExpand reports whether no replica is nearly full, so that coded data may become replicated again.
+func (p *pg) hasRoomToExpand(n uint64) bool {
+	isShort := func(q *acting.Peer) bool { return p.set.Counts(q) && p.o.space.PeerIsShort(q.ID) }
+	return !slices.ContainsFunc(p.set.Peers, isShort) && p.o.space.StaysBelowNearFull(0) && p.o.space.Fits(n)
 }
 
 func (o *OSD) newHolder() *shards.Holder {

@@ -163,6 +163,18 @@ func TestShardsThatDoNotShrinkStayWhereTheyAre(t *testing.T) {
 	}
 }
 
+// The monitors may be away, or slower than the work.
+func TestExpandingWaitsForAReplicaThatTheMapDoesNotCallNearlyFull(t *testing.T) {
+	w := newCompressingTrio(t, 2)
+	w.writeAndRest("old", 0, textBytes(mib))
+	w.fillTo(1, 88)
+	w.writeAndRest("new", 0, textBytes(mib/2))
+	w.changeMap(func(_ *clustermap.OSDMap, c *clustermap.Coding) { c.Compression = clustermap.CompressionOff })
+	if s := w.coding(); s.CompressedBytes != 3*mib/2 || s.Waits != "an OSD is nearly full" {
+		t.Errorf("while a replica is nearly full: %+v", s)
+	}
+}
+
 func TestExpandingWaitsForRoomAndEncodingDoesNot(t *testing.T) {
 	w := newCompressingTrio(t, 2)
 	w.writeAndRest("old", 0, textBytes(mib))

@@ -123,7 +123,7 @@ func (p *pg) onAck(from wire.OSDID, m *wire.ReplAck) {
 		return
 	}
 	p.leaseFrom(q, m.Sent)
-	p.o.space.SetPeer(from, m.Full)
+	p.o.space.SetPeer(from, m.Full, m.NearFull)
 	switch {
 	case q.Learner:
 		if !q.Confirmed {

@@ -132,7 +132,7 @@ func TestANewIntervalKnowsWhoIsFull(t *testing.T) {
 	}
 	w.run(1)
 	for id := range wire.OSDID(3) {
-		w.osds[0].space.SetPeer(id, space.HasRoom)
+		w.osds[0].space.SetPeer(id, space.HasRoom, false)
 	}
 	for _, o := range w.osds {
 		o.Step(&Event{Kind: EvMap, Now: w.now, Map: testMap(2, 2, 0, 0, 1, 2)})

@@ -532,7 +532,7 @@ func (o *OSD) peerMsg(ev *Event) {
 		return
 	case *wire.OSDPong:
 		o.wantEpoch(m.Epoch)
-		o.space.SetPeer(from, m.Full)
+		o.space.SetPeer(from, m.Full, m.NearFull)
 		o.onPong(from, m)
 		return
 	}
@@ -690,7 +690,7 @@ func (o *OSD) heartbeat() {
 	for _, id := range peers {
 		if id == o.cfg.ID || !o.env.Map.OSDs[id].Up {
 			delete(o.heard, id)
-			o.space.SetPeer(id, space.HasRoom)
+			o.space.SetPeer(id, space.HasRoom, false)
 			continue
 		}
 		at, ok := o.heard[id]
@@ -699,7 +699,7 @@ func (o *OSD) heartbeat() {
 			o.heard[id] = at
 		}
 		// One that was full is asked also while it speaks: nobody writes there, so no ack tells when it has room.
-		if o.env.Now-at >= o.cfg.HeartbeatNs-o.cfg.HeartbeatNs/8 || o.space.Peer(id) != space.HasRoom {
+		if o.env.Now-at >= o.cfg.HeartbeatNs-o.cfg.HeartbeatNs/8 || o.space.PeerIsShort(id) {
 			o.eff.send(id, &wire.OSDPing{Epoch: o.env.Map.Epoch})
 		}
 		if due := at + 4*o.cfg.HeartbeatNs; o.env.Now >= due {

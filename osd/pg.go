@@ -104,7 +104,8 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p.reconciler = reconcile.NewReplica(e, reconcile.ReplicaDeps{Set: set, Log: log, Standing: p.standing, Objects: objects,
 		TakeSpace: p.claim.Take, Wake: p.touch, Ack: ack, Recover: p.learner.Recover})
 	p.receiver = replication.NewReplica(e, replication.ReplicaDeps{Set: set, Log: log, Objects: objects,
-		Space: p.claim, Fullness: o.space.Fullness, Reconciler: p.reconciler, Learner: p.learner,
+		Space: p.claim, Fullness: o.space.Fullness, NearFull: o.space.NearFull,
+		Reconciler: p.reconciler, Learner: p.learner,
 		GrantLease: p.leases.Grant, Wake: p.touch})
 	p.seedBugs()
 	return p

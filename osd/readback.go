@@ -13,7 +13,8 @@ import (
 // in a ping, which a primary of any release answers.
 
 func (o *OSD) pong(to wire.OSDID, answer *wire.StrayAnswer) {
-	o.eff.send(to, &wire.OSDPong{Epoch: o.env.Map.Epoch, Full: o.space.Fullness(), ReadsBack: true, Stray: answer})
+	o.eff.send(to, &wire.OSDPong{Epoch: o.env.Map.Epoch, Full: o.space.Fullness(), NearFull: o.space.NearFull(),
+		ReadsBack: true, Stray: answer})
 }
 
 func (o *OSD) onPing(from wire.OSDID, m *wire.OSDPing) {

@@ -217,6 +217,7 @@ type ReplAck struct {
 	Full     uint8   // how full its store is: 1 for clients, 2 for ranks too
 
 	Restarted bool `wire:"optional,7"` // with Confirm; see Recon
+	NearFull  bool `wire:"optional,7"` // work that can wait must take no more of its store
 }
 
 // ReplNack answers a message of an older interval.
@@ -668,6 +669,7 @@ type OSDPong struct {
 	// ReadsBack is true for every OSD that understands a StrayQuery.
 	ReadsBack bool         `wire:"optional,6"`
 	Stray     *StrayAnswer `wire:"optional,6"`
+	NearFull  bool         `wire:"optional,7"` // as in ReplAck
 }
 
 // StrayQuery asks the primary whether a PG still needs the copy of an OSD that has left it.

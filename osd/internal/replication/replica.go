@@ -49,6 +49,7 @@ type ReplicaDeps struct {
 	Objects    Objects
 	Space      *space.Claim
 	Fullness   func() space.Fullness
+	NearFull   func() bool
 	Reconciler Reconciler
 	Learner    Learner
 	GrantLease func(to wire.Instance)
@@ -94,7 +95,7 @@ func (r *Replica) Flush() {
 		return
 	}
 	m := &wire.ReplAck{PG: r.Set.PG, Interval: r.Set.Interval, Version: r.Log.Durable(), Sent: r.leaseReq,
-		Full: r.Fullness(), Confirm: confirm, Restarted: confirm && r.Reconciler.Restarted()}
+		Full: r.Fullness(), NearFull: r.NearFull(), Confirm: confirm, Restarted: confirm && r.Reconciler.Restarted()}
 	if !confirm {
 		m.Gap, m.Copied, m.Missing = r.gap, r.Learner.Complete(), uint64(r.Learner.Missing())
 		r.gap = false

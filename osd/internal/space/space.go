@@ -57,7 +57,7 @@ type Tracker struct {
 
 	promised uint64 // to the transaction that is being built
 	reserved reservations
-	peers    map[wire.OSDID]Fullness // those without room
+	peers    map[wire.OSDID]Fullness // those that are nearly full, or without room
 }
 
 // New returns a tracker for store.
@@ -117,8 +117,8 @@ func (t *Tracker) Fullness() Fullness {
 }
 
 // SetPeer records the fullness that a peer has reported.
-func (t *Tracker) SetPeer(id wire.OSDID, f Fullness) {
-	if f == HasRoom {
+func (t *Tracker) SetPeer(id wire.OSDID, f Fullness, nearFull bool) {
+	if f == HasRoom && !nearFull {
 		delete(t.peers, id)
 		return
 	}
@@ -127,6 +127,18 @@ func (t *Tracker) SetPeer(id wire.OSDID, f Fullness) {
 
 // Peer is the fullness that a peer reported last.
 func (t *Tracker) Peer(id wire.OSDID) Fullness { return t.peers[id] }
+
+// PeerIsShort reports whether a peer has last said that it is nearly full, or fuller.
+func (t *Tracker) PeerIsShort(id wire.OSDID) bool {
+	_, isShort := t.peers[id]
+	return isShort
+}
+
+// NearFull is the estimate for the local store. The map's flag comes too late for work that writes without a pause, and
+// not at all while the monitors are away.
+func (t *Tracker) NearFull() bool {
+	return t.total > 0 && t.used+t.reserved.bytes > t.total/100*nearFullPct
+}
 
 // Fits reports whether the store has room for n more bytes.
 func (t *Tracker) Fits(n uint64) bool {
