@@ -267,10 +267,8 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 		if !in.Locks.Excludes(hole.Off, hole.End) { // a repetition could zero what another host has written since
 			o.Reach(mountstate.Uncertain)
 		}
-		by, at := in.LatestWrite()
-		if err = f.punch(o, in, hole); err == nil {
-			f.Env.Reached.NoteRemoval(by, at)
-		}
+		f.Env.Reached.NoteRemoval(in.LatestWrite()) // an OSD may apply the punch although its answer is lost
+		err = f.punch(o, in, hole)
 	}
 	// The blocks of a concurrent write may not be at the OSDs yet.
 	undisturbed := err == nil && in.Blocks.Version() == version && in.Buffer == nil && in.Use.Writes() == 1

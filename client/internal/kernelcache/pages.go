@@ -133,12 +133,12 @@ func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 	if err != nil || uint64(len(data)) == r.Len() {
 		return data, err
 	}
-	if c.pager != nil && k.RefusesShortRead(r, r.Off+uint64(len(data))) {
+	if c.pager != nil && k.RefusesShortRead(r, r.Off+uint64(len(data)), in.Use.Opens().Read > 1) {
 		return nil, op.ErrLost
 	}
 	// The kernel takes where a reply ends for the end of the file, unless it has heard of another end
-	// since it asked (S3). So a READ that finds nothing lets those go first that find the end.
-	if len(data) == 0 {
+	// since it asked (S3). So a READ beyond the end lets those go first that find the end.
+	if len(data) == 0 && r.Off > in.Attr.Size {
 		k.Reads.BeginEmpty()
 		defer k.Reads.EndEmpty()
 		for !k.Reads.OnlyEmpty() {

@@ -121,9 +121,14 @@ func (k *State[Dir]) AfterOutage() {
 
 // RefusesShortRead reports whether a READ must fail that has found the file's end. If the READ is older than a
 // notification, the kernel ignores that end (S3), and shows zeros up to its old size. After a failure it asks for
-// each page again. Such a READ is newer than the failure, and so may be answered.
-func (k *State[Dir]) RefusesShortRead(r extent.Range, end uint64) bool {
+// each page again. Such a READ is newer than the failure, and so may be answered. But the replies to other programs
+// can overtake that answer too. So in a shared file, a READ that finds nothing fails until the kernel has the new size.
+// read(2) then returns the bytes before that page.
+func (k *State[Dir]) RefusesShortRead(r extent.Range, end uint64, shared bool) bool {
 	s := &k.size
+	if s.outage && shared && end == r.Off && k.TooLong(end) {
+		return true
+	}
 	if !s.outage || end >= k.maxSize || slices.ContainsFunc(s.refused, r.Overlaps) {
 		return false
 	}
