@@ -22,9 +22,11 @@ func TestAReadThatWaitsThroughACrashGetsNoZeros(t *testing.T) {
 	const size = 20000
 	s := newSurvivor(t, "-o", "restart")
 	admin := startInterpreter(t, "/", "bash") // a later child would inherit the open files, and wait for the stopped mount
+	// Each round has its own directory. A change to one that the evicted process has cached would wait for its validity.
+	sh(t, s.other, "mkdir 0 1 2; sync .")
 	for round := range 3 {
 		old := s.process(t)
-		path := fmt.Sprint(s.mnt, "/f", round)
+		path := fmt.Sprint(s.mnt, "/", round, "/f")
 		writer, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644) // beside O_RDWR, the read would simply fail
 		must(t, err)
 		_, err = writer.WriteString(strings.Repeat("x", size))
