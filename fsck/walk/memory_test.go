@@ -3,6 +3,7 @@ package walk
 import (
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -13,11 +14,18 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// heapInUse takes the least of several samples. Each sample includes the garbage that other goroutines have made since
+// its collection began.
 func heapInUse() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
+	const samples = 4
+	least := int64(math.MaxInt64)
+	for range samples {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		least = min(least, int64(m.HeapAlloc))
+	}
+	return least
 }
 
 func checkClean(tb testing.TB, s *synthetic, limit int64, prog Progress) *Report {
