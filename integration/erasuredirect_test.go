@@ -41,6 +41,7 @@ func TestErasureCodedStreamsBypassReplicasAndPrimaries(t *testing.T) {
 	const objects, size = 4, 14<<20 + 12345
 	c := harness.Up(t, harness.Args("--osds", "4", "--osd-size", "256MiB", "--balance-every", "0"))
 	c.Must("pool", "set", "data", "ec", "2+2")
+	c.AwaitClean()
 	mnt, files := c.Mount("--dirty-expire=1m"), map[string][]byte{"big": noise(1, size)}
 	testkit.Await(t, "all objects of a stream are encoded directly", func() bool { // on a busy host, holders can be late
 		before, unbuffered := countDirect(t, c, 4), statsOf(t, c, mnt).Through
@@ -49,10 +50,12 @@ func TestErasureCodedStreamsBypassReplicasAndPrimaries(t *testing.T) {
 			return false
 		}
 		after := countDirect(t, c, 4)
-		if after.DirectWrites+after.DirectFallbacks-before.DirectWrites-before.DirectFallbacks != objects {
+		logged := after.DirectWrites + after.DirectFallbacks - before.DirectWrites - before.DirectFallbacks
+		if logged < objects {
 			t.Fatalf("the mount has not written %d whole objects: %+v, then %+v", objects, before, after)
 		}
-		return after.DirectFallbacks == before.DirectFallbacks
+		// A write is logged again if its PG gets another primary before the commit.
+		return logged == objects && after.DirectFallbacks == before.DirectFallbacks
 	})
 	awaitCoding(t, c, "encoded", encodedAtLeast(size))
 
