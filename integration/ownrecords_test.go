@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -235,6 +236,27 @@ func TestNoRollbackMovesOrDeletesInAnotherMount(t *testing.T) {
 	refusesFor(t, c, "is a bind mount of", "purge", mnt, "--unused", "1s", "--exclude", mnt+"/project", "--apply")
 	refusesFor(t, c, "is a bind mount of", "purge", "--direct", "/", "--unused", "1s", "--exclude", "/project/data/*", "--apply")
 	sh(t, mnt, "grep -qx new shared/after/f")
+}
+
+func TestAPurgeDoesNotGuessWhatASilentMountShows(t *testing.T) {
+	c := harness.Up(t)
+	mnt := c.Mount()
+	sh(t, mnt, "mkdir -p scratch/sets/genome project/genome; echo 1 >scratch/sets/genome/f; sync -f .")
+	others := c.MountPIDs()
+	sets := c.Mount("--subdir", "/scratch/sets")
+	pids := slices.DeleteFunc(c.MountPIDs(), func(pid int) bool { return slices.Contains(others, pid) })
+	if len(pids) != 1 {
+		t.Fatalf("the new mount has the processes %v", pids)
+	}
+	must(t, unix.Mount(sets, mnt+"/project", "", unix.MS_BIND, ""))
+	purge := []string{"purge", "--direct", "/scratch", "--unused", "1s", "--apply", "--exclude"}
+	must(t, unix.Kill(pids[0], unix.SIGSTOP))
+	refusesFor(t, c, "which does not answer", append(purge, "/project/genome")...)
+	must(t, unix.Kill(pids[0], unix.SIGKILL))
+	refusesFor(t, c, "which does not answer", append(purge, "/project/genome")...)
+	must(t, unix.Unmount(mnt+"/project", 0))
+	c.Must(append(purge, "/scratch/sets")...)
+	sh(t, mnt, "test -f scratch/sets/genome/f")
 }
 
 func TestACopyAboveAMountKeepsItsRecordsAndOddNames(t *testing.T) {

@@ -2,11 +2,11 @@ package scratch
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
@@ -25,38 +25,53 @@ type alias struct {
 	point  string // on this host
 	hidden string // the path of the mountpoint in the file system; empty if it lies in another one
 	shown  string // the path in the file system
+	silent bool   // the mount does not answer, so it may show any directory
+	nested bool   // the mountpoint lies in another mount of Capstan
 }
 
-// hostAliases leaves out the mounts that do not answer.
-func hostAliases(cluster string) (aliases []alias) {
-	ctx, stop := context.WithTimeout(context.Background(), mountPatience)
-	defer stop()
-	mounts := localmount.OfCluster(ctx, cluster)
-	found := make(chan alias, len(mounts))
-	for _, m := range mounts {
-		go func() { found <- aliasOf(m, mounts) }()
+// hostAliases also returns the mounts that do not answer, since each may be an alias.
+func hostAliases(cluster string) (aliases []alias, err error) {
+	mounts, err := localmount.List()
+	if err != nil {
+		return nil, fmt.Errorf("list this host's mounts: %w", err)
 	}
-	timeout := time.After(mountPatience)
-	for range mounts {
-		select {
-		case a := <-found:
-			if a.shown != "" && a.shown != cmp.Or(a.hidden, "/") {
-				aliases = append(aliases, a)
-			}
-		case <-timeout:
-			return aliases
-		}
+	mounts = slices.DeleteFunc(mounts, func(m localmount.Info) bool { return !m.MayBelongTo(cluster) })
+	found := make([]alias, len(mounts))
+	var wg sync.WaitGroup
+	for i, m := range mounts {
+		isOuter := func(outer localmount.Info) bool { return strings.HasPrefix(m.Point, outer.Point+"/") }
+		wg.Go(func() { found[i] = awaitAlias(alias{point: m.Point, nested: slices.ContainsFunc(mounts, isOuter)}, cluster) })
 	}
-	return aliases
+	wg.Wait()
+	return slices.DeleteFunc(found, func(a alias) bool {
+		return !a.silent && (a.shown == "" || a.shown == cmp.Or(a.hidden, "/"))
+	}), nil
 }
 
-func aliasOf(m localmount.Info, all []localmount.Info) alias {
-	a := alias{point: m.Point, shown: localmount.PathInFileSystem(m.Point)}
-	if slices.ContainsFunc(all, func(outer localmount.Info) bool { return strings.HasPrefix(m.Point, outer.Point+"/") }) {
-		if above := localmount.PathInFileSystem(path.Dir(m.Point)); above != "" {
-			a.hidden = path.Join(above, path.Base(m.Point))
-		}
+func awaitAlias(a alias, cluster string) alias {
+	answer := make(chan alias, 1)
+	go func() { answer <- askMount(a, cluster) }()
+	select {
+	case known := <-answer:
+		return known
+	case <-time.After(mountPatience):
+		a.silent = true
+		return a
 	}
+}
+
+// askMount adds the paths that a mount and the mount around it tell.
+func askMount(a alias, cluster string) alias {
+	var above string
+	var err error
+	a.shown, err = localmount.PathInCluster(a.point, cluster)
+	if a.shown != "" && a.nested {
+		above, err = localmount.PathInCluster(path.Dir(a.point), cluster)
+	}
+	if above != "" {
+		a.hidden = path.Join(above, path.Base(a.point))
+	}
+	a.silent = err != nil
 	return a
 }
 
@@ -65,7 +80,11 @@ func (e Exemptions) findAliasSlip(cluster string) error {
 	if len(e.rules) == 0 || !path.IsAbs(e.paths.fromRoot) {
 		return nil
 	}
-	return e.aliasSlip(hostAliases(cluster))
+	aliases, err := hostAliases(cluster)
+	if err != nil {
+		return err
+	}
+	return e.aliasSlip(aliases)
 }
 
 func (e Exemptions) aliasSlip(aliases []alias) error {
@@ -81,7 +100,12 @@ func (e Exemptions) aliasSlip(aliases []alias) error {
 	}
 	tree := components(e.paths.fromRoot)
 	for _, a := range aliases {
-		for _, meant := range e.meantThrough(a, patterns) {
+		through := e.meantThrough(a, patterns)
+		if a.silent && (a.nested || len(through) > 0) {
+			return fmt.Errorf("an exclusion may cover files through the mount at %q, which does not answer: "+
+				"see capstan health, or unmount it", a.point)
+		}
+		for _, meant := range through {
 			below, inTree := cutMatching(meant, tree)
 			isCovered := inTree && len(below) > 0 && e.rules.Covers(path.Join(below...), true)
 			if inTree && !isCovered && !written[path.Join(meant...)] {

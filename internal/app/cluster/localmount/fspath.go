@@ -3,7 +3,9 @@ package localmount
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -18,9 +20,24 @@ const clusterXattr = "ceph.cluster_fsid"
 // lies on a mount which tells the path.
 func PathInFileSystem(dir string) string { return pathOfInode(dir, "0") }
 
+// PathInCluster is PathInFileSystem for the mounts of one cluster. It fails if the mount is broken, so that
+// nobody takes that mount for another cluster's.
+func PathInCluster(dir, cluster string) (string, error) {
+	id, err := toldXattr(dir, clusterXattr)
+	if id != cluster {
+		return "", err
+	}
+	summary, err := toldXattr(dir, wire.QuotaDirXattr+"0")
+	return pathOfSummary(summary), err
+}
+
 // pathOfInode asks the mount of dir for the path of any directory, by its decimal number. 0 stands for dir.
 func pathOfInode(dir, ino string) string {
-	summary, err := dirquota.Parse(xattrOf(dir, wire.QuotaDirXattr+ino))
+	return pathOfSummary(xattrOf(dir, wire.QuotaDirXattr+ino))
+}
+
+func pathOfSummary(text string) string {
+	summary, err := dirquota.Parse(text)
 	if err != nil || !filepath.IsAbs(summary.Path) {
 		return ""
 	}
@@ -29,12 +46,25 @@ func pathOfInode(dir, ino string) string {
 
 // xattrOf returns "" if the path does not tell the value.
 func xattrOf(path, name string) string {
+	value, _ := toldXattr(path, name) // a broken mount tells nothing either
+	return value
+}
+
+// toldXattr is xattrOf with an error for a mount that is dead, evicted or cut off.
+func toldXattr(path, name string) (string, error) {
 	value := make([]byte, wire.MaxXattrValue)
-	n, err := unix.Getxattr(path, name, value)
-	if err != nil {
-		return ""
+	for {
+		n, err := unix.Getxattr(path, name, value)
+		switch {
+		case err == nil:
+			return string(value[:n]), nil
+		case errors.Is(err, unix.EINTR):
+		case slices.Contains([]error{unix.ENOTCONN, unix.ECONNABORTED, unix.EIO, unix.ETIMEDOUT}, err):
+			return "", err
+		default:
+			return "", nil
+		}
 	}
-	return string(value[:n])
 }
 
 // Place is where a directory lies, through whichever mount it is reached. The zero Place is unknown.
