@@ -17,8 +17,8 @@ func withOneRank(t *testing.T) survivor {
 }
 
 // crashDuring runs a Python program on the file f, which has 8 MiB of "A". The program's one call of `go`
-// returns when a daemon has stopped. The mount process is killed while the kernel's request of the given name
-// waits for that daemon. The result is the program's output, which ends with the errno of a failed call.
+// returns when a daemon has stopped. The mount process is killed when its list of waits names the given
+// request. The result is the program's output, which ends with the errno of a failed call.
 func (s survivor) crashDuring(t *testing.T, daemon, request, program string) string {
 	sh(t, s.other, `head -c 8M /dev/zero | tr '\0' A | dd of=f conv=fsync status=none`)
 	const prelude = `import ctypes, errno, fcntl, mmap, os, sys
@@ -71,7 +71,8 @@ for i in range(4): os.pwrite(fd, b"C" * M, i * M)
 os.fsync(fd); m = mmap.mmap(fd, M); m[0:4] = b"BBBB"
 os.chmod("f", 0o4644) # which leaves every truncation to the rank
 go(); os.ftruncate(fd, SIZE); m.flush(); print(os.fstat(fd).st_size == SIZE)`
-		if got := s.crashDuring(t, "mds.a", "SETATTR", strings.ReplaceAll(program, "SIZE", size)); got != "True" {
+		// The kernel's SETATTR first waits for the write-back of the store, which a crash may lose.
+		if got := s.crashDuring(t, "mds.a", "rank 0: setattr", strings.ReplaceAll(program, "SIZE", size)); got != "True" {
 			t.Errorf("a truncation to %s: %s", size, got)
 		}
 		sh(t, s.other, `test $(head -c 4 f) = BBBB; rm f`)
