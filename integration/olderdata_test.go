@@ -33,6 +33,7 @@ func TestAnOlderDataDiskIsRefilled(t *testing.T) {
 			sh(t, c.Dir, `mv "$1" osd.0/store/block`, image)
 			c.Start()
 			saysEventually(t, c, []string{"DISK_REPAIRED", "from another time"}, "health")
+			sh(t, c.Dir, `grep -q "all data is read before the OSD boots" log/osd.0.log`)
 			c.Must("daemon", "osd.0", "clear-repairs")
 			c.AwaitClean()
 			testkit.Await(t, "health is ok", func() error {

@@ -132,6 +132,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	if d.store == nil {
 		o := cfg.Store
 		o.Create, o.Cluster, o.Owner = true, cfg.Cluster, fmt.Sprintf("osd.%d", cfg.ID)
+		o.Log = &cfg.Log
 		s, err := store.Open(cfg.Dir, o)
 		if err != nil {
 			return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)

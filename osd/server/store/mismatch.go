@@ -43,6 +43,9 @@ func (s *Store) lacksMost(refs []ref) bool {
 
 // markMismatch precedes the store's goroutines. Its checkpoints limit the marks that are in memory.
 func (s *Store) markMismatch() error {
+	if s.o.Log != nil {
+		s.o.Log.Warn().Msg("the blocks may be from another time than the database, so all data is read before the OSD boots")
+	}
 	buffer := make([]byte, checkedBlocks*BlockBytes)
 	marked := 0
 	for _, id := range s.PGs() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/btree"
+	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/crashdisk"
@@ -53,6 +54,9 @@ type Options struct {
 	// Device is a raw block device to use in place of the block file; Bytes is then ignored. A new
 	// store needs a blank one. An existing store finds its own device even under another name.
 	Device string
+
+	// Log, if set, is told why an Open takes long.
+	Log *zerolog.Logger
 
 	inlineAudit  int64 // default inlineAuditBytes
 	cachedGroups int   // default maxCachedGroups
