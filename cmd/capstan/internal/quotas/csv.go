@@ -120,7 +120,7 @@ func readEntries(s *sheet) (entries []entry, _ error) {
 		case len(entries) == maxOwners:
 			return nil, fmt.Errorf("a directory holds limits for at most %d users and groups", maxOwners)
 		}
-		if err := s.checkWidth(cells); err != nil {
+		if err := s.checkCells(cells); err != nil {
 			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
 		kind := strings.NewReplacer(" ", "-", "_", "-").Replace(strings.ToLower(s.cell(cells, kindColumn)))

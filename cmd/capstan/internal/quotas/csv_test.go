@@ -71,20 +71,23 @@ func TestImportKeepsWhatACellDoesNotGive(t *testing.T) {
 
 func TestImportNamesWhatItRefuses(t *testing.T) {
 	for text, want := range map[string]string{
-		header + "group,7,5,,6,":            "line 2: soft-bytes (6) is above",
-		header + "user,7,1,,,\nuser,7,2,,,": "line 3: user 7 is also in line 2",
-		header + "user,7,1,5G,,,":           "line 2: it has 7 cells",
-		header + "user,7,-1,,,":             "line 2: bytes",
-		header + "user,7,2.19902E+12,,,":    "was rounded",
-		header + "user,7,,5.000,,":          "may be 5000 or have three decimals",
-		header + "user,4294967296,1,,,":     "unknown user",
-		"kind;id;files\nuser;7;5,000":       "may be 5000",
-		"kind;id;bytes\nuser;7;1.500 GB":    "may be 1500 GB",
-		header + "user,7,,2.000k,,":         "may be 2000k",
-		"kind,id,size\nuser,7,1":            "the header names no limit",
-		"kind,id,bytes,Bytes\n":             "two columns named bytes",
-		"user,7,1,,,":                       "no header",
-		"PK\x03\x04":                        "save it as CSV",
+		header + "group,7,5,,6,":                       "line 2: soft-bytes (6) is above",
+		header + "user,7,1,,,\nuser,7,2,,,":            "line 3: user 7 is also in line 2",
+		header + "user,7,1,5G,,,":                      "line 2: it has 7 cells",
+		header + "user,7,-1,,,":                        "line 2: bytes",
+		header + "user,7,2.19902E+12,,,":               "was rounded",
+		header + "user,7,,5.000,,":                     "may be 5000 or have three decimals",
+		header + "user,4294967296,1,,,":                "unknown user",
+		"kind;id;files\nuser;7;5,000":                  "may be 5000",
+		"kind;id;bytes\nuser;7;1.500 GB":               "may be 1500 GB",
+		header + "user,7,,2.000k,,":                    "may be 2000k",
+		"kind,id,size\nuser,7,1":                       "the header names no limit",
+		"kind,id,bytes,Bytes\n":                        "two columns named bytes",
+		"user,7,1,,,":                                  "no header",
+		"group,7,1,,,\n" + header:                      "line 1 has limits, and is above the header",
+		"name,kind,id,bytes\n#N/A,user,7,-1":           "line 2: bytes",
+		"kind,id,bytes,note\nuser,7,1,\"\nuser,8,1,\"": "line 2: a quote makes the next row",
+		"PK\x03\x04":                                   "save it as CSV",
 	} {
 		if got := imported(text); !strings.Contains(got, want) {
 			t.Errorf("%q gives %q, want %q", text, got, want)

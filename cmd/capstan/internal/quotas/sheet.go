@@ -2,10 +2,12 @@ package quotas
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -25,6 +27,13 @@ const (
 )
 
 var errLongRow = fmt.Errorf("a row is longer than %d KiB, or a quote is never closed", maxRowBytes>>10)
+
+var (
+	// formulaError finds the result of a failed formula at the start of a row, where it would begin a comment.
+	formulaError = regexp.MustCompile(`(?m)^(#(?:N/?[ADV]|[A-Z0-9/]+[!?]))([,;\t|])`)
+	// limitRow finds a row with a kind of owner and a number.
+	limitRow = regexp.MustCompile(`(?im)(?:^|[,;\t|]) *(?:user|group|default[-_ ]user) *[,;\t|].*\d`)
+)
 
 // sheet is a table as a spreadsheet saves it.
 type sheet struct {
@@ -57,14 +66,16 @@ func openSheet(raw []byte) (*sheet, error) {
 	if err != nil {
 		return nil, err
 	}
+	text = formulaError.ReplaceAllString(text, `"($1)"$2`)
 	refusal := fmt.Errorf("no header: a line at the top must name the columns, as in %s", strings.Join(columns, ","))
 	for _, delimiter := range ",;\t|" {
 		s := &sheet{text: text, rest: &io.LimitedReader{R: strings.NewReader(text)}}
 		s.in = csv.NewReader(s.rest)
 		s.in.ReuseRecord = true
 		s.in.Comma, s.in.Comment, s.in.FieldsPerRecord, s.in.TrimLeadingSpace = delimiter, '#', -1, delimiter != '\t'
+		var aboveHeader error
 		for range maxTitleRows {
-			cells, _, err := s.next()
+			cells, line, err := s.next()
 			if errors.Is(err, errLongRow) {
 				refusal = err
 			}
@@ -72,7 +83,10 @@ func openSheet(raw []byte) (*sheet, error) {
 				break
 			}
 			if err == nil && isHeader(cells) {
-				return s, s.takeHeader(cells)
+				return s, cmp.Or(aboveHeader, s.takeHeader(cells))
+			}
+			if aboveHeader == nil && limitRow.MatchString(strings.Join(cells, ",")) {
+				aboveHeader = fmt.Errorf("line %d has limits, and is above the header: move the header to the top", line)
 			}
 		}
 	}
@@ -148,8 +162,13 @@ func (s *sheet) readRow() ([]string, error) {
 	return cells, err
 }
 
-// checkWidth refuses a row whose cells may have slipped, as after 1,5G without quotes.
-func (s *sheet) checkWidth(cells []string) error {
+// checkCells refuses a row whose cells may have slipped, as after 1,5G without quotes, or have swallowed further rows.
+func (s *sheet) checkCells(cells []string) error {
+	for _, cell := range cells {
+		if limitRow.MatchString(cell) && strings.Count(cell, string(s.in.Comma)) >= s.width-1 {
+			return errors.New("a quote makes the next row a part of its cell: remove the quote")
+		}
+	}
 	if len(cells) > s.width && (s.in.Comma == ',' || strings.Join(cells[s.width:], "") != "") {
 		return fmt.Errorf("it has %d cells, and the header %d: put quotes around a cell with a %q", len(cells), s.width, s.in.Comma)
 	}
