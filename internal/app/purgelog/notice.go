@@ -36,6 +36,7 @@ type Notice struct {
 func Publish(ctx context.Context, s *vfs.Session, name string, n Notice) error {
 	return update(ctx, s, name, func(c *vfs.Call, r *Record, _ time.Time) error {
 		n.Due = r.Began.Add(time.Duration(r.EverySeconds) * time.Second)
+		n.Due = n.Due.Truncate(time.Second).Add(time.Second) // at a quota, the xattr must not grow
 		value, err := json.Marshal(n)
 		if len(value) > maxNotice {
 			n.Exclude = nil
@@ -51,7 +52,11 @@ func Publish(ctx context.Context, s *vfs.Session, name string, n Notice) error {
 			}
 		}
 		r.Notice = n.Dir
-		return onDir(c, n.Dir, func() error { return c.Client.Setxattr(c.K, n.Dir, NoticePrefix+name, value, 0) })
+		err = onDir(c, n.Dir, func() error { return c.Client.Setxattr(c.K, n.Dir, NoticePrefix+name, value, 0) })
+		if err != nil { // an older notice would tell users that their files are safe
+			return errors.Join(err, withdraw(c, *r))
+		}
+		return nil
 	})
 }
 
