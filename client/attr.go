@@ -124,7 +124,7 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 	case name == "ceph.cluster_fsid" && connected:
 		return []byte(net.cfg.Cluster.String()), nil
 	case name == userxattr.Pools && connected:
-		return json.Marshal(net.poolNames())
+		return json.Marshal(net.dataPoolNames())
 	case name == wire.InodeFlagsXattr:
 		flags, err := c.FlagsOf(k, ino)
 		return fmt.Append(nil, uint32(flags)), err

@@ -63,9 +63,12 @@ func (m *netCluster) Rank(n wire.Rank) (string, wire.Instance, clustermap.RankSt
 	return r.Daemon.Addr, r.Daemon.Instance, r.State
 }
 
-func (m *netCluster) poolNames() (names []string) {
-	for _, pool := range m.cfg.Maps.OSDMap().Pools {
-		names = append(names, pool.Name)
+func (m *netCluster) dataPoolNames() (names []string) {
+	fs := m.cfg.Maps.FSMap()
+	for id, pool := range m.cfg.Maps.OSDMap().Pools {
+		if fs.IsDataPool(id) {
+			names = append(names, pool.Name)
+		}
 	}
 	slices.Sort(names)
 	return names

@@ -294,7 +294,9 @@ func TestRollbacksKeepTheRecordsOfAGatewayBelowTheirTop(t *testing.T) {
 	}
 	for _, command := range [][]string{{"snap", "restore", mnt + "/project/.snap/s"}, {"undelete", mnt + "/project"}} {
 		sh(t, mnt, "rm -r project/lab; rmdir project/.snap/before-restore-*")
-		c.Must(command...)
+		if out, err := c.Run(command...); err != nil || !strings.Contains(out, "lab/.s3 is not restored") {
+			t.Errorf("capstan %q: %v: %s", command, err, out)
+		}
 		sh(t, mnt, "test -d project/lab; test ! -e project/lab/.s3/revoked")
 	}
 }

@@ -94,6 +94,9 @@ var slips = map[string][]slip{
 		warned("$(mkdir -p $M/boxes/ann/{inbox,old}; echo $M/boxes) --unused 1ms --apply --empty-dirs --exclude '/ann/inbox/*' && "+
 			"test -d $M/boxes/ann/inbox", "matched nothing"),
 		refused("--forget typo", "no record"),
+		refused("--job <(printf 'DIR=/scratch\\nUNUSED=1ms\\nCAPSTAN_OPTS=--exclude=/scratch/*/jbo') --apply", `but "/scratch/*/job" would`),
+		refused(". --unused 1ms --apply --exclude ann/jbo", `but "ann/job" would`),
+		refused(stopped("purge --direct /scratch/ --unused 1ms --apply"), "the path ends in a slash"),
 	},
 	"migrate": {
 		refused("--direct . --pool data", fromTheRoot),
@@ -107,6 +110,13 @@ var slips = map[string][]slip{
 		refused(". --pool data --exclude 'job,*.keep'", "of its own"),
 	},
 	"copy": {
+		refused("$T/empty . --delete --exclude jbo", `but "job" would`),
+		refused("$(mkdir -p $T/newer/job; echo xx >$T/newer/job/f; echo $T/newer) . --exclude /jbo/f", `did you mean "job"`),
+		refused("$T/empty . --exclude-from <(echo)", "excludes nothing"),
+		refused("$T/empty . --delete --skip-xattr ''", "--skip-xattr is empty"),
+		refused("$T/empty . --delete --skip-xattr ceph.inode.flag", `did you mean "ceph.inode.flags"`),
+		refused("$T/empty . --delete --skip-xattr ceph.qouta", `did you mean "ceph.quota.*"`),
+		refused("$T/empty . --delete --skip-xattr 'ceph.quota.* ceph.inode.flags'", "put a comma"),
 		refused("$T/empty . --delete --exclude --dry-run", "--exclude lacks its value"),
 		refused("$T/empty . --delete --dry-run true", `"true" is unexpected`),
 		refused("$T/empty . --delete --exclude -nq", "--exclude lacks its value"),
@@ -216,6 +226,7 @@ var slips = map[string][]slip{
 			"capstan quota set $M/home --user 2001 --soft-bytes 0 && capstan quota on $M/home --grace 7d", "than the grace period"),
 	},
 	"quota off": {refused("$M/home/planted --force", usersLink),
+		refused("--direct /home --force --conf ''", "--conf is empty"),
 		refused("$M/home", "add --force"), refused("--direct . --force", fromTheRoot)},
 	"quota set": {
 		refused("$M/home/planted --bytes 1M", usersLink),
@@ -327,7 +338,7 @@ var slips = map[string][]slip{
 	"server rm":       {refused("typo", "no server")},
 	"server stop-mds": {refused("typo", "no server")},
 	// These only read, but an empty answer would be taken for a fact.
-	"find":   {refused(". --pool dta", "there is no pool"), refused(". --expiring", "no nightly purge")},
+	"find":   {refused(". --pool dta", "there is no pool"), refused(". --pool meta", "for file data"), refused(". --expiring", "no nightly purge")},
 	"events": {refused("--kind typo", "none of")},
 }
 
@@ -411,6 +422,24 @@ func TestARunByHandLeavesTheNoticeOfTheTimer(t *testing.T) {
 	if !strings.Contains(listed, "ann/f") || strings.Contains(listed, "bob/f") {
 		t.Errorf("the files that expire are:\n%s", listed)
 	}
+}
+
+func TestAFullQuotaLeavesNoOutdatedNotice(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t, harness.Args("--osds", "1")))
+	s.must(`mkdir $M/scratch; truncate -s 1M $M/scratch/big; capstan sync $M; printf '%s\n' DIR=/scratch UNUSED=9d >$T/capstan-purge.scratch
+		capstan purge --job $T/capstan-purge.scratch --apply; capstan quota set $M/scratch --bytes 500K`)
+	s.await(`! setfattr -n user.probe$RANDOM -v 1 $M/scratch`)
+	out, err := s.run(`printf '%s\n' DIR=/scratch UNUSED=1d CAPSTAN_OPTS=--exclude=*.keep >$T/capstan-purge.scratch
+		capstan purge --job $T/capstan-purge.scratch --apply; capstan find --expiring=2d $M/scratch`)
+	if err == nil || !strings.Contains(out, "no nightly purge is known") {
+		t.Errorf("the user's question ends with %v: %s", err, out)
+	}
+}
+
+func TestABackupWithoutQuotasLeavesAVolumeAVolume(t *testing.T) {
+	s := newSlipShell(t, harness.Up(t, harness.Args("--osds", "1")))
+	s.must(`capstan volume create web --size 100M; mkdir -p $M/unpacked/web; touch $M/unpacked/web/f
+		capstan copy --delete $M/unpacked $M/volumes; test -f $M/volumes/web/f; capstan volume info web`)
 }
 
 // slipShell runs scripts with the program under test as `capstan`.

@@ -32,7 +32,7 @@ Progress and failures go to standard error. It succeeds only if all is copied an
 						return fmt.Errorf("%s: %q has a comment or quotes: give a comment a line of its own, or write \\# in a name", file, pattern)
 					}
 				}
-				if len(patterns) == 0 && c.Delete {
+				if len(patterns) == 0 {
 					return fmt.Errorf("the list %s excludes nothing: fill it, or leave out --exclude-from", file)
 				}
 				c.Exclude = append(c.Exclude, patterns...)

@@ -136,7 +136,7 @@ func (f *findFlags) checkPool(cmd *cobra.Command, dir string) error {
 	if err != nil { // the search itself reports a bad directory
 		warnf(cmd, "the name of the pool cannot be checked, which needs a mount of version 0.7.0")
 	} else if !slices.Contains(pools, f.Pool) {
-		return fmt.Errorf("there is no pool %.100q: the pools are %s", f.Pool, strings.Join(pools, ", "))
+		return fmt.Errorf("there is no pool %.100q for file data: the data pools are %s", f.Pool, strings.Join(pools, ", "))
 	}
 	return nil
 }

@@ -66,6 +66,11 @@ With --job it takes no PATH, and without --apply shows what the timer of that na
 				}
 				printer.Announced = &ofTimer
 			}
+			if purge.Apply && !timer.job.given() {
+				if err := warnOfWidePurge(cmd, args[0], isDirect); err != nil {
+					return err
+				}
+			}
 			env, err := f.tool()
 			if err != nil {
 				return err
@@ -99,6 +104,14 @@ With --job it takes no PATH, and without --apply shows what the timer of that na
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
 	return timer.addTo(cmd)
+}
+
+// warnOfWidePurge is for a path that may lack its last name, as after /home/$UNSET.
+func warnOfWidePurge(cmd *cobra.Command, path string, isDirect bool) error {
+	if !strings.HasSuffix(path, "/") || !isDirect && !holdsSeveralOwners(path) {
+		return nil
+	}
+	return warnAndPause(cmd, fmt.Sprintf("the path ends in a slash, and this purges all of %q", path), "end the path with a name or a dot")
 }
 
 // treeAt reads the path and the exclusions of a purge or a migration.

@@ -79,13 +79,14 @@ func checkEmpty(cmd *cobra.Command, args []string) error {
 }
 
 // destroying has the last words of the verbs that delete or overwrite data.
-var destroying = strings.Fields("copy destroy drain give-up migrate mirror purge restore retire revive revoke rm rmtree undelete wipe")
+var destroying = strings.Fields(`copy destroy drain give-up migrate mirror off purge restore retire revive revoke rm rmtree
+	schedule undelete wipe`)
 
 // checkEmptyFlags looks for a flag with an empty value, which most verbs take for its default.
 func checkEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		switch v, isSingle := f.Value.(*singleValue); {
-		case !isSingle || v.given == nil || *v.given != "":
+		switch {
+		case !isEmpty(f):
 		case slices.Contains(destroying, cmd.Name()):
 			err = fmt.Errorf("--%s is empty", f.Name)
 		default:
@@ -93,6 +94,14 @@ func checkEmptyFlags(cmd *cobra.Command) (err error) {
 		}
 	})
 	return err
+}
+
+func isEmpty(f *pflag.Flag) bool {
+	if list, isList := f.Value.(pflag.SliceValue); isList {
+		return f.Changed && len(list.GetSlice()) == 0
+	}
+	v, isSingle := f.Value.(*singleValue)
+	return isSingle && v.given != nil && *v.given == ""
 }
 
 // checkSlips takes the arguments, and all words from which they and the flags were parsed.

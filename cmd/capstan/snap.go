@@ -118,6 +118,13 @@ sorted by path.`}
 func copierFlags(cmd *cobra.Command, c *snapsync.Copier) {
 	cmd.Flags().IntVarP(&c.Jobs, "jobs", "j", 32, "files to copy at a time")
 	c.OnFailure = sayFailure(cmd)
+	c.OnGatewayLeftOut = sayGatewayLeftOut(cmd)
+}
+
+func sayGatewayLeftOut(cmd *cobra.Command) func(path string) {
+	return func(path string) {
+		warnf(cmd, "%s is not restored, since it may hold the revoked keys of an S3 gateway; to get it back, copy it from the snapshot", path)
+	}
 }
 
 func skipXattrFlag(cmd *cobra.Command, patterns *[]string) {

@@ -49,7 +49,7 @@ func undeleteCmd() *cobra.Command {
 		Long: `Brings back PATH or, if it is a directory that exists, what it lacks. It uses the newest snapshot that has
 PATH, of any directory above it. It replaces nothing, skips what was only renamed, and needs no key.
 A time is an age (2d), a time of day (09:30), or a date (2026-03-01, "2026-03-01 09:30").`}
-	u := &history.Undelete{OnFailure: sayFailure(cmd)}
+	u := &history.Undelete{OnFailure: sayFailure(cmd), OnGatewayLeftOut: sayGatewayLeftOut(cmd)}
 	at := cmd.Flags().String("at", "", "use the last snapshot that was taken up to this `time`")
 	cmd.Flags().StringVar(&u.To, "to", "", "put the copy into this `directory`, even if PATH exists")
 	cmd.Flags().BoolVarP(&u.DryRun, "dry-run", "n", false, "only list what is missing")

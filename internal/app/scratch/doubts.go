@@ -11,6 +11,9 @@ import (
 
 // settleDoubts refuses an exclusion that the tree shows to be a slip. It previews a purge of everything for that.
 func (e Exemptions) settleDoubts(ctx context.Context, s *vfs.Session, tree Tree, jobs int, includeVolumes bool) error {
+	for _, rule := range e.rules {
+		rule.DoubtSpelling()
+	}
 	trial := exclude.NewTrial(e.rules, func(rule *exclude.Rule, pattern string) error {
 		_, err := e.paths.addTo(rule, pattern)
 		return err

@@ -45,6 +45,7 @@ type doubt struct {
 	ofFile   bool // the patterns are the lines of the file that the exclusion names
 	inChoice bool // the other choices may match all the same
 
+	near    *nearName // the pattern has a wildcard in the place of this name
 	written *Rule
 	meant   List
 }
@@ -151,7 +152,7 @@ func NewTrial(rules List, add func(*Rule, string) error) *Trial {
 			if len(t.Rules)+len(d.meant) >= len(rules)+maxOtherReadings {
 				break
 			}
-			other := &Rule{Text: Plain(pattern), Optional: true, observes: true}
+			other := &Rule{Text: Plain(pattern), Optional: true, observes: true, near: d.near}
 			matchesAll := strings.Trim(other.Text, "*/") == "" // as the first part of `*,v`
 			if !matchesAll && budget.Take(other.Text) == nil && addWithChoices(other, add) == nil {
 				d.meant = append(d.meant, other)
@@ -183,7 +184,7 @@ func likeliestFirst(rules List) []doubt {
 			}
 			d.written = rule
 			d.patterns = slices.Clone(d.patterns[:min(len(d.patterns), maxReadingsOfOne)])
-			if !d.needsTwo && !d.ofFile {
+			if !d.needsTwo && !d.ofFile && d.near == nil {
 				likely = append(likely, d)
 			} else if len(unlikely) < maxOtherReadings {
 				unlikely = append(unlikely, d)
@@ -222,7 +223,7 @@ func (t *Trial) Verdict() error {
 			}
 			return fmt.Errorf("the exclusion %q matches nothing, but %q would: %s; if you mean it as it stands, write `%s`, "+
 				"in single quotes for a shell",
-				d.written.Text, matching[0].Text, d.advice, Escaped(literal))
+				d.written.Text, matching[0].meaning(), d.advice, Escaped(literal))
 		}
 	}
 	return nil

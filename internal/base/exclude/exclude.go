@@ -26,7 +26,8 @@ type Rule struct {
 	Optional bool // it need not match anything
 	HasPlain bool // its patterns include the Plain form of Text
 
-	observes bool // it only notes a match with an entry that no other rule excludes
+	observes bool      // it only notes a match with an entry that no other rule excludes
+	near     *nearName // if set, it narrows what the rule observes
 
 	globs  []glob
 	former []formerPattern
@@ -134,8 +135,8 @@ func (l List) Has(name string, isDir bool, pathOf func(name string) string) (exc
 		}
 	}
 	for _, r := range l {
-		if r.observes && !excluded && r.matches(name, path, isDir) {
-			r.matched.Store(true)
+		if r.observes && !excluded {
+			r.observe(name, path, isDir)
 		}
 	}
 	return excluded

@@ -18,7 +18,7 @@ const (
 	Accept = "ceph.mount.accept"
 	// AcceptAll is Accept for all programs of the reading user, or for an administrator those of all users.
 	AcceptAll = "ceph.mount.accept_all"
-	// Pools, of any inode, is a JSON list of the names of the cluster's pools.
+	// Pools, of any inode, is a JSON list of the names of the cluster's data pools.
 	Pools = "ceph.mount.pools"
 	// Limits, of any live inode, is a JSON list of Limit.
 	Limits = "ceph.quota.effective"

@@ -79,7 +79,16 @@ func (r *run) newCopy(past, staging *node, livePath string, names []string) *tre
 	}
 	return &treecopy.Copy{Source: "the snapshot", Destination: livePath, SourceDir: past, DestinationDir: staging,
 		Jobs: r.Jobs, SkipXattrs: skipped, Pick: &treecopy.Pick{Names: names, Skips: skips},
-		OnFailure: func(path string, err error) { r.check(filepath.Join(livePath, path), err) }}
+		OnFailure:        func(path string, err error) { r.check(filepath.Join(livePath, path), err) },
+		OnGatewayLeftOut: func(path string) { r.reportGateway(filepath.Join(livePath, path)) }}
+}
+
+func (r *run) reportGateway(path string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.OnGatewayLeftOut != nil {
+		r.OnGatewayLeftOut(path)
+	}
 }
 
 // publish gives a copy its name, if it was made.

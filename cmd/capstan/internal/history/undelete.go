@@ -58,6 +58,8 @@ type Undelete struct {
 	// The callbacks are not called concurrently.
 	OnItem    func(Item)
 	OnFailure func(path string, err error) // the run goes on
+	// OnGatewayLeftOut, unless nil, receives each .s3 that is not brought back.
+	OnGatewayLeftOut func(path string)
 }
 
 // Run uses the newest snapshot that has the path.

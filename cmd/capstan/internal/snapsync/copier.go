@@ -21,6 +21,8 @@ type Copier struct {
 	Jobs       int
 	SkipXattrs []string
 	OnFailure  func(path string, err error)
+	// OnGatewayLeftOut, unless nil, receives each .s3 that a restore does not bring back.
+	OnGatewayLeftOut func(path string)
 }
 
 // Work counts what was done.

@@ -198,6 +198,7 @@ func (x *restoration) findRecords() (err error) {
 func (x *restoration) copyBack(update *treecopy.Update) *treecopy.Copy {
 	cp := x.newCopy(x.source, x.live, x.result.Directory, update)
 	cp.Records = treecopy.KeepRecords
+	cp.OnGatewayLeftOut = x.OnGatewayLeftOut
 	return cp
 }
 

@@ -49,6 +49,9 @@ type Copy struct {
 	// OnFailure receives each entry that could not be copied or verified, one call at a time. The
 	// path is relative to the roots.
 	OnFailure func(path string, err error)
+	// OnGatewayLeftOut, unless nil, receives each .s3 of the source that Records keeps from coming back. It is
+	// called like OnFailure.
+	OnGatewayLeftOut func(path string)
 
 	// Failed has those paths after the run.
 	Failed PathSet
@@ -161,7 +164,7 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 		return nil, fmt.Errorf("the number of jobs is %d, and must be from 1 to %d", c.Jobs, MaxJobs)
 	}
 	for _, pattern := range c.SkipXattrs {
-		if _, err := fnmatch.Compile(pattern); err != nil {
+		if err := checkXattrPattern(pattern); err != nil {
 			return nil, fmt.Errorf("xattr pattern %q: %w", pattern, err)
 		}
 	}
@@ -199,6 +202,7 @@ type run struct {
 	uid         uint32
 	descriptors int // that the process may have
 	exclusions  exclude.List
+	trial       *exclude.Trial // if set, the walk serves only that
 	keptRecords Records
 	flagless    sync.Map // the devices that have no flags
 	retry       *PathSet // takes the failures, unless this pass is the last
@@ -248,6 +252,9 @@ func (r *run) report(path string, below bool, err error) {
 }
 
 func (r *run) excludes(d *dir, name string, isDir bool) bool {
+	if r.trial != nil && r.trial.Settled() {
+		return true
+	}
 	return d.parent == nil && r.keptRecords.InTree(name) || r.keepsGateway(d, name) ||
 		r.Records == KeepRecords && (r.keptRecords.holdsVolume(d, name) || r.keptRecords.holdsTrash(d, name)) ||
 		r.exclusions.Has(name, isDir, d.path)

@@ -18,10 +18,12 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/exclude"
 )
 
-// checkPaths refuses to delete if an exclusion is a path that leads nowhere in both trees.
+// checkPaths refuses to delete if an exclusion is a path that leads nowhere in both trees. It refuses to overwrite
+// only if the trees show what was meant.
 func (c *Copy) checkPaths(rules exclude.List) error {
 	if !c.Delete {
-		return nil
+		spares := func(e exclude.Entry) bool { return c.sourceLacks(e.Below) }
+		return exclude.Paths{Find: c.findExcluded, Names: c.namesIn, Spares: spares, Rules: rules}.CheckSpelling(c.Exclude)
 	}
 	var exclusions [][]string
 	for _, pattern := range c.Exclude {
@@ -57,6 +59,11 @@ func (r *run) settleDoubts() error {
 			}
 		}
 	}
+	if r.Delete {
+		for _, rule := range r.exclusions {
+			rule.DoubtSpelling()
+		}
+	}
 	trial := exclude.NewTrial(r.exclusions, (*exclude.Rule).Add)
 	if trial == nil {
 		return nil
@@ -64,7 +71,7 @@ func (r *run) settleDoubts() error {
 	dry := &Copy{Source: r.Source, Destination: r.Destination, Jobs: r.Jobs, Delete: r.Delete, Records: r.Records,
 		DryRun: func(snapdiff.Change) {}, OnFailure: func(string, error) {}} // the run itself reports those
 	walk := &run{Copy: dry, ctx: r.ctx, roots: r.roots, uid: r.uid, descriptors: r.descriptors, exclusions: trial.Rules,
-		keptRecords: r.keptRecords}
+		keptRecords: r.keptRecords, trial: trial}
 	return cmp.Or((&planner{verifier: verifier{run: walk}}).planTree(), trial.Verdict())
 }
 

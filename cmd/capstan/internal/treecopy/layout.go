@@ -37,8 +37,7 @@ var ErrSettingsLeftOut = fmt.Errorf("%w; to do without them, add --skip-xattr 'c
 
 // SkipsSettings reports whether the patterns leave out all layouts and quotas.
 func SkipsSettings(patterns []string) bool {
-	for _, xattr := range []string{wire.DirLayoutXattr, wire.FileLayoutXattr, wire.QuotaBytesXattr,
-		wire.QuotaFilesXattr, wire.QuotaAccountingXattr} {
+	for _, xattr := range settingXattrs {
 		if !matchesAny(patterns, xattr) {
 			return false
 		}

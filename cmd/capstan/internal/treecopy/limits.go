@@ -60,7 +60,7 @@ func (r *run) findQuota(d *dir) (want, have extras.Quota, err error) {
 	case d.parent == nil:
 		r.keptTopQuota.Store(!want.Or(have).Equal(have.Or(want)))
 		want = have.Or(want)
-	case !r.Delete:
+	case !r.Delete, r.keptRecords.mayBeVolume(d): // its quota is what makes it a volume
 		want = want.Or(have)
 	}
 	return want, have, nil

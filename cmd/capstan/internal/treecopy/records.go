@@ -155,6 +155,11 @@ func (r *run) keepsGateway(d *dir, name string) bool {
 	case oursErr != nil || theirsErr != nil:
 		return true
 	case r.Records == KeepRecords, r.Pick != nil && !isTop:
+		if theirs && !ours && r.OnGatewayLeftOut != nil {
+			r.reporting.Lock()
+			defer r.reporting.Unlock()
+			r.OnGatewayLeftOut(d.path(name))
+		}
 		return ours || theirs
 	default:
 		return ours && !theirs && !isTop // findKeptRecords has judged the top
@@ -178,6 +183,11 @@ func (r Records) keeps(c snapdiff.Change) bool {
 
 func (r Records) holdsVolume(d *dir, name string) bool {
 	return len(r.Volumes) > 0 && r.Volumes[d.path(name)] != ""
+}
+
+// mayBeVolume reports whether a directory lies directly in /volumes.
+func (r Records) mayBeVolume(d *dir) bool {
+	return d.depth <= 2 && r.volumes != "" && path.Dir(path.Clean(d.path(""))) == r.volumes
 }
 
 func (r Records) holdsTrash(d *dir, name string) bool {
