@@ -251,11 +251,11 @@ func TestAPurgeDoesNotGuessWhatASilentMountShows(t *testing.T) {
 	must(t, unix.Mount(sets, mnt+"/project", "", unix.MS_BIND, ""))
 	purge := []string{"purge", "--direct", "/scratch", "--unused", "1s", "--apply", "--exclude"}
 	must(t, unix.Kill(pids[0], unix.SIGSTOP))
-	refusesFor(t, c, "which does not answer", append(purge, "/project/genome")...)
+	refusesFor(t, c, "a mount does not answer", append(purge, "/project/genome")...)
 	must(t, unix.Kill(pids[0], unix.SIGKILL))
-	refusesFor(t, c, "which does not answer", append(purge, "/project/genome")...)
+	refusesFor(t, c, "a mount does not answer", append(purge, "/project/genome")...)
+	c.Must(append(purge, "/scratch/sets")...) // this exclusion cannot lead through the dead mount
 	must(t, unix.Unmount(mnt+"/project", 0))
-	c.Must(append(purge, "/scratch/sets")...)
 	sh(t, mnt, "test -f scratch/sets/genome/f")
 }
 

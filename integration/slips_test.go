@@ -94,8 +94,8 @@ var slips = map[string][]slip{
 		warned("$(mkdir -p $M/boxes/ann/{inbox,old}; echo $M/boxes) --unused 1ms --apply --empty-dirs --exclude '/ann/inbox/*' && "+
 			"test -d $M/boxes/ann/inbox", "matched nothing"),
 		refused("--forget typo", "no record"),
-		refused("--job <(printf 'DIR=/scratch\\nUNUSED=1ms\\nCAPSTAN_OPTS=--exclude=/scratch/*/jbo') --apply", `but "/scratch/*/job" would`),
-		refused(". --unused 1ms --apply --exclude ann/jbo", `but "ann/job" would`),
+		warned("--job <(printf 'DIR=/scratch\\nUNUSED=1ms\\nCAPSTAN_OPTS=--exclude=/scratch/*/{jbo,f}') --apply", `"/scratch/*/job" matches is kept`),
+		warned(". --unused 1ms --apply --exclude ann/jbo --exclude /f", `"ann/job" matches is kept`),
 		refused(stopped("purge --direct /scratch/ --unused 1ms --apply"), "the path ends in a slash"),
 	},
 	"migrate": {
@@ -110,8 +110,8 @@ var slips = map[string][]slip{
 		refused(". --pool data --exclude 'job,*.keep'", "of its own"),
 	},
 	"copy": {
-		refused("$T/empty . --delete --exclude jbo", `but "job" would`),
 		refused("$(mkdir -p $T/newer/job; echo xx >$T/newer/job/f; echo $T/newer) . --exclude /jbo/f", `did you mean "job"`),
+		warned("$(mkdir -p $T/root/proj; echo $T/root) $(mkdir -p $T/root2/proj; echo $T/root2) --exclude /proc", "matched nothing"),
 		refused("$T/empty . --exclude-from <(echo)", "excludes nothing"),
 		refused("$T/empty . --delete --skip-xattr ''", "--skip-xattr is empty"),
 		refused("$T/empty . --delete --skip-xattr ceph.inode.flag", `did you mean "ceph.inode.flags"`),
@@ -184,6 +184,7 @@ var slips = map[string][]slip{
 		refused("$M/scratch/.snap/s/ann/.. --no-backup", "by its name"),
 		refused(stopped("snap restore $M/scratch/.snap/s/ --no-backup"), "several users"),
 		refused(stopped("snap restore --direct /scratch/.snap/s/. --no-backup"), "several users"),
+		refused("$M/home/.snap/s --skip-xattr ceph.quota", "did you mean"),
 		refused("$M/home/.snap/typo", "no such file"),
 	},
 	"snap rmtree": {
@@ -439,7 +440,8 @@ func TestAFullQuotaLeavesNoOutdatedNotice(t *testing.T) {
 func TestABackupWithoutQuotasLeavesAVolumeAVolume(t *testing.T) {
 	s := newSlipShell(t, harness.Up(t, harness.Args("--osds", "1")))
 	s.must(`capstan volume create web --size 100M; mkdir -p $M/unpacked/web; touch $M/unpacked/web/f
-		capstan copy --delete $M/unpacked $M/volumes; test -f $M/volumes/web/f; capstan volume info web`)
+		capstan quota set $M/volumes/web --files 5; capstan copy --delete $M/unpacked $M/volumes
+		test -f $M/volumes/web/f; capstan volume info web; touch $M/volumes/web/{1..9}`)
 }
 
 // slipShell runs scripts with the program under test as `capstan`.

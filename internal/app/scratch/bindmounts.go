@@ -25,8 +25,9 @@ type alias struct {
 	point  string // on this host
 	hidden string // the path of the mountpoint in the file system; empty if it lies in another one
 	shown  string // the path in the file system
-	silent bool   // the mount does not answer, so it may show any directory
-	nested bool   // the mountpoint lies in another mount of Capstan
+
+	silent   bool // the mount does not answer, so it may show any directory
+	inSilent bool // the mount around it does not answer, so it may hide any directory
 }
 
 // hostAliases also returns the mounts that do not answer, since each may be an alias.
@@ -40,39 +41,42 @@ func hostAliases(cluster string) (aliases []alias, err error) {
 	var wg sync.WaitGroup
 	for i, m := range mounts {
 		isOuter := func(outer localmount.Info) bool { return strings.HasPrefix(m.Point, outer.Point+"/") }
-		wg.Go(func() { found[i] = awaitAlias(alias{point: m.Point, nested: slices.ContainsFunc(mounts, isOuter)}, cluster) })
+		wg.Go(func() { found[i] = askMount(m.Point, cluster, slices.ContainsFunc(mounts, isOuter)) })
 	}
 	wg.Wait()
 	return slices.DeleteFunc(found, func(a alias) bool {
-		return !a.silent && (a.shown == "" || a.shown == cmp.Or(a.hidden, "/"))
+		return !a.silent && !a.inSilent && (a.shown == "" || a.shown == cmp.Or(a.hidden, "/"))
 	}), nil
 }
 
-func awaitAlias(a alias, cluster string) alias {
-	answer := make(chan alias, 1)
-	go func() { answer <- askMount(a, cluster) }()
-	select {
-	case known := <-answer:
-		return known
-	case <-time.After(mountPatience):
-		a.silent = true
-		return a
+// askMount returns the paths that a mount and the mount around it tell.
+func askMount(point, cluster string, isNested bool) alias {
+	a := alias{point: point}
+	a.shown, a.silent = awaitPath(point, cluster)
+	if isNested && (a.shown != "" || a.silent) {
+		var above string
+		if above, a.inSilent = awaitPath(path.Dir(point), cluster); above != "" {
+			a.hidden = path.Join(above, path.Base(point))
+		}
 	}
+	return a
 }
 
-// askMount adds the paths that a mount and the mount around it tell.
-func askMount(a alias, cluster string) alias {
-	var above string
-	var err error
-	a.shown, err = localmount.PathInCluster(a.point, cluster)
-	if a.shown != "" && a.nested {
-		above, err = localmount.PathInCluster(path.Dir(a.point), cluster)
+// awaitPath returns the path of a directory in the cluster's file system, if it has one.
+func awaitPath(dir, cluster string) (inside string, silent bool) {
+	answer := make(chan string, 1)
+	go func() {
+		defer close(answer)
+		if inside, broken := localmount.PathInCluster(dir, cluster); broken == nil {
+			answer <- inside
+		}
+	}()
+	select {
+	case inside, answered := <-answer:
+		return inside, !answered
+	case <-time.After(mountPatience):
+		return "", true
 	}
-	if above != "" {
-		a.hidden = path.Join(above, path.Base(a.point))
-	}
-	a.silent = err != nil
-	return a
 }
 
 // findAliasSlip returns a refusal if an exclusion covers something in the tree only through an alias.
@@ -101,8 +105,8 @@ func (e Exemptions) aliasSlip(aliases []alias) error {
 	tree := components(e.paths.fromRoot)
 	for _, a := range aliases {
 		through := e.meantThrough(a, patterns)
-		if a.silent && (a.nested || len(through) > 0) {
-			return fmt.Errorf("an exclusion may cover files through the mount at %q, which does not answer: "+
+		if a.inSilent || a.silent && len(through) > 0 {
+			return fmt.Errorf("an exclusion may cover files in %q, on the way to which a mount does not answer: "+
 				"see capstan health, or unmount it", a.point)
 		}
 		for _, meant := range through {

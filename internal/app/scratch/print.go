@@ -112,7 +112,12 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 		if refusal != nil && p.Apply {
 			return refusal
 		}
-		err := p.Run(ctx, session, tree)
+		misspelt, err := p.allowForMisspelling(ctx, session, tree)
+		if err != nil {
+			return err
+		}
+		err = p.Run(ctx, session, tree)
+		p.warn(misspelt...)
 		if refusal != nil && err == nil {
 			p.warn(fmt.Sprintf("with --apply this purge would be refused: %v", refusal))
 		}

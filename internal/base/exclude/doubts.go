@@ -2,7 +2,6 @@ package exclude
 
 import (
 	"fmt"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -45,7 +44,6 @@ type doubt struct {
 	ofFile   bool // the patterns are the lines of the file that the exclusion names
 	inChoice bool // the other choices may match all the same
 
-	near    *nearName // the pattern has a wildcard in the place of this name
 	written *Rule
 	meant   List
 }
@@ -152,7 +150,7 @@ func NewTrial(rules List, add func(*Rule, string) error) *Trial {
 			if len(t.Rules)+len(d.meant) >= len(rules)+maxOtherReadings {
 				break
 			}
-			other := &Rule{Text: Plain(pattern), Optional: true, observes: true, near: d.near}
+			other := &Rule{Text: Plain(pattern), Optional: true, observes: true}
 			matchesAll := strings.Trim(other.Text, "*/") == "" // as the first part of `*,v`
 			if !matchesAll && budget.Take(other.Text) == nil && addWithChoices(other, add) == nil {
 				d.meant = append(d.meant, other)
@@ -184,7 +182,7 @@ func likeliestFirst(rules List) []doubt {
 			}
 			d.written = rule
 			d.patterns = slices.Clone(d.patterns[:min(len(d.patterns), maxReadingsOfOne)])
-			if !d.needsTwo && !d.ofFile && d.near == nil {
+			if !d.needsTwo && !d.ofFile {
 				likely = append(likely, d)
 			} else if len(unlikely) < maxOtherReadings {
 				unlikely = append(unlikely, d)
@@ -223,7 +221,7 @@ func (t *Trial) Verdict() error {
 			}
 			return fmt.Errorf("the exclusion %q matches nothing, but %q would: %s; if you mean it as it stands, write `%s`, "+
 				"in single quotes for a shell",
-				d.written.Text, matching[0].meaning(), d.advice, Escaped(literal))
+				d.written.Text, matching[0].Text, d.advice, Escaped(literal))
 		}
 	}
 	return nil
@@ -234,11 +232,18 @@ func Escaped(text string) string {
 	if strings.Contains(text, "${") { // those braces are no choice
 		text = strings.NewReplacer("{", `\{`, "}", `\}`).Replace(text)
 	}
-	dir, name := path.Split(Bare(text))
+	text = Bare(text)
 	escape := strings.NewReplacer(",", `\,`, ";", `\;`, "|", `\|`, ":", `\:`, " ", `\ `, "$", `\$`, "~", `\~`, `"`, `\"`, "'", `\'`,
 		"--", `-\-`)
-	if safe := escape.Replace(dir + name); safe != dir+name {
+	if safe := escape.Replace(text); safe != text {
 		return safe
 	}
-	return dir + `\` + name
+	names := strings.Split(text, "/")
+	for i, name := range slices.Backward(names) {
+		if name != "" && isLiteral(name[:1]) {
+			names[i] = `\` + name
+			break
+		}
+	}
+	return strings.Join(names, "/")
 }

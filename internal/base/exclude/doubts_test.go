@@ -87,37 +87,6 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 	}
 }
 
-func TestADirectoryOfNearlyThatNameRefusesAPatternThatMatchesNothing(t *testing.T) {
-	verdict := func(pattern string) error {
-		rules, err := Parse([]string{pattern})
-		if err != nil {
-			t.Fatal(err)
-		}
-		rules[0].DoubtSpelling()
-		trial := NewTrial(rules, (*Rule).Add)
-		if trial == nil {
-			return nil
-		}
-		for _, entry := range []string{"ann/", "ann/envs/", "ann/envs/a.db", "ann/notes", "bob/", "bob/data/", "bob/date/"} {
-			p := strings.TrimSuffix(entry, "/")
-			trial.Rules.Has(path.Base(p), p != entry, func(string) string { return p })
-		}
-		return trial.Verdict()
-	}
-	for pattern, meant := range map[string]string{
-		"/*/evns": "/*/envs", "ann/env/": "ann/envs/", "anne/envs": "ann/envs", "evns": "envs", "evns/*.db": "envs/*.db",
-		"env": "", "bob/evns": "", "ann/note": "", "data": "", "*.keep": "",
-	} {
-		err := verdict(pattern)
-		if (err == nil) != (meant == "") || err != nil && !strings.Contains(err.Error(), strconv.Quote(meant)+" would") {
-			t.Errorf("%q: %v, want %q", pattern, err, meant)
-		}
-		if err := verdict(Escaped(pattern)); err != nil {
-			t.Errorf("the advice for %q: %v", pattern, err)
-		}
-	}
-}
-
 func TestUnlikelySlipsDoNotCrowdOutALikelySlip(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("ids.txt", []byte(strings.Repeat("id\n", 2*maxOtherReadings)), 0o600); err != nil {

@@ -1,52 +1,58 @@
 package exclude
 
 import (
+	"fmt"
 	"path"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"sync"
 )
 
-// A name that need not exist may be misspelt all the same, as in /scratch/*/evns. A Trial finds that out with a
-// pattern that has a wildcard in the place of the name, and compares what stands there in each match.
+// A name that need not exist may be misspelt all the same, as in /scratch/*/evns. But it may as well be right, beside
+// a directory of nearly that name which any user can make. So a purge neither refuses such a pattern nor trusts it.
+// While the pattern matches nothing, the purge keeps what it would match with that directory's name.
 
-// anyLongName matches the names that IsSlipFor judges. A plain * would be special at the top of a tree.
-const anyLongName = "???*"
+const (
+	// maxSpellings limits the patterns and choices whose spelling is tried.
+	maxSpellings = 1000
+	// maxNearNames limits the names that are kept in the place of one.
+	maxNearNames = 16
+	// anyLongName matches the names that IsSlipFor judges. A plain * would be special at the top of a tree.
+	anyLongName = "???*"
+)
 
-// A nearName limits an observing rule to the entries that have a directory of nearly that name on their path.
+// A nearName narrows an observing rule, which has a wildcard in the place of this name.
 type nearName struct {
-	written string
-	fromEnd int  // of the pattern; 0 is its last name
-	alone   bool // it is the pattern's only name
-	found   atomic.Pointer[string]
+	pattern string // as it was written
+	name    string
+	fromEnd int // 0 is the pattern's last name
+
+	mu    sync.Mutex
+	found []string
 }
 
-// DoubtSpelling makes the next Trial look for directories whose names are nearly those in the rule.
-func (r *Rule) DoubtSpelling() {
-	pattern := Bare(Plain(r.Text))
-	if strings.ContainsAny(pattern, `\{[`) || strings.Contains(pattern, "**") {
-		return
-	}
+// nearNames returns the names of a pattern that nothing else checks.
+func nearNames(pattern string) (all []*nearName) {
 	names, first := namesOf(pattern), 0
 	if path.IsAbs(pattern) { // Paths checks what precedes the first wildcard
 		_, rest := splitAtWildcard(pattern)
 		first = len(names) - len(rest)
 	}
-	for i := first; i < len(names); i++ {
-		if !isLiteral(names[i]) {
-			continue
+	// The place of a name before ** is not known.
+	for i := len(names) - 1; i >= first && !strings.Contains(names[i], "**"); i-- {
+		if isLiteral(names[i]) {
+			all = append(all, &nearName{pattern: pattern, name: names[i], fromEnd: len(names) - 1 - i})
 		}
-		near := &nearName{written: names[i], fromEnd: len(names) - 1 - i, alone: len(names) == 1}
-		r.doubts = append(r.doubts, doubt{patterns: []string{near.replaced(pattern, anyLongName)}, near: near, advice: "correct the name"})
 	}
+	return all
 }
 
-// replaced returns a pattern with another name in the place of this one.
-func (n *nearName) replaced(pattern, name string) string {
-	withoutSlash := strings.TrimSuffix(pattern, "/")
+// replacedBy returns the pattern with another name in the place of this one.
+func (n *nearName) replacedBy(name string) string {
+	withoutSlash := strings.TrimSuffix(n.pattern, "/")
 	names := strings.Split(withoutSlash, "/")
 	names[len(names)-1-n.fromEnd] = name
-	return strings.Join(names, "/") + pattern[len(withoutSlash):]
+	return strings.Join(names, "/") + n.pattern[len(withoutSlash):]
 }
 
 // in returns the name of the directory in an entry's path for which this name may be a slip, or "".
@@ -57,52 +63,142 @@ func (n *nearName) in(entry string, isDir bool) string {
 	for range n.fromEnd {
 		entry = path.Dir(entry)
 	}
-	name := path.Base(entry)
-	if n.alone && len(name) != len(n.written) { // env, venv and .venv are all usual
-		return ""
+	if name := path.Base(entry); IsSlipFor(n.name, name) && isLiteral(name) {
+		return name
 	}
-	if !IsSlipFor(n.written, name) {
-		return ""
+	return ""
+}
+
+func (n *nearName) note(name string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.found) < maxNearNames && !slices.Contains(n.found, name) {
+		n.found = append(n.found, name)
 	}
-	return name
 }
 
 // observe notes whether an observing rule matches an entry.
 func (r *Rule) observe(name, entry string, isDir bool) {
-	found := ""
-	if r.near != nil {
-		if found = r.near.in(entry, isDir); found == "" {
-			return
+	if r.near == nil {
+		if r.matches(name, entry, isDir) {
+			r.matched.Store(true)
 		}
+	} else if found := r.near.in(entry, isDir); found != "" && r.matches(name, entry, isDir) {
+		r.near.note(found)
 	}
-	if !r.matches(name, entry, isDir) {
-		return
-	}
-	if r.near != nil {
-		r.near.found.CompareAndSwap(nil, &found)
-	}
-	r.matched.Store(true)
 }
 
-// meaning returns the pattern that an observing rule has found to be meant.
-func (r *Rule) meaning() string {
-	if r.near == nil {
-		return r.Text
+// Spelling is the walk that looks for directories whose names are nearly those in some rules.
+type Spelling struct {
+	// Rules exclude what the tried ones do. The walk must ask their Has about each entry.
+	Rules List
+
+	add     func(*Rule, string) error
+	tried   []triedPattern
+	untried int
+}
+
+// triedPattern is a rule, or one of its choices.
+type triedPattern struct {
+	written *Rule
+	names   []*nearName
+}
+
+// NewSpelling returns nil if no rule has a name to try. Add gives a rule a pattern, as the command would.
+func NewSpelling(rules List, add func(*Rule, string) error) *Spelling {
+	s := &Spelling{Rules: slices.Clone(rules), add: add}
+	for _, rule := range rules {
+		pattern := Bare(Plain(rule.Text))
+		if rule.Optional || checkCost(pattern) != nil {
+			continue
+		}
+		choices := Choices(pattern)
+		for _, choice := range choices {
+			s.try(rule, strings.TrimSuffix(choice, "/**"), len(choices) > 1)
+		}
 	}
-	return r.near.replaced(r.Text, *r.near.found.Load())
+	if len(s.tried) == 0 {
+		return nil
+	}
+	return s
+}
+
+func (s *Spelling) try(written *Rule, pattern string, isChoice bool) {
+	names := nearNames(pattern)
+	if len(names) == 0 {
+		return
+	}
+	if len(s.tried) == maxSpellings {
+		s.untried++
+		return
+	}
+	if isChoice { // the other choices may match all the same
+		if written = (&Rule{Text: pattern, Optional: true}); s.add(written, pattern) != nil {
+			return
+		}
+		s.Rules = append(s.Rules, written)
+	}
+	for _, near := range names {
+		other := &Rule{Text: near.replacedBy(anyLongName), Optional: true, observes: true, near: near}
+		if s.add(other, other.Text) == nil {
+			s.Rules = append(s.Rules, other)
+		}
+	}
+	s.tried = append(s.tried, triedPattern{written, names})
+}
+
+// Settled reports whether the rest of the walk can change nothing, because each pattern has matched.
+func (s *Spelling) Settled() bool {
+	return !slices.ContainsFunc(s.tried, func(p triedPattern) bool { return !p.written.matched.Load() })
+}
+
+// Corrections follows the walk. It returns the rules that the patterns without a match may stand for.
+func (s *Spelling) Corrections() (rules List, warnings []string, _ error) {
+	for _, p := range s.tried {
+		if p.written.matched.Load() {
+			continue
+		}
+		for _, near := range p.names {
+			for _, name := range slices.Sorted(slices.Values(near.found)) {
+				rule := &Rule{Text: near.replacedBy(name), Optional: true}
+				if err := s.add(rule, rule.Text); err != nil {
+					return nil, nil, err
+				}
+				rules = append(rules, rule)
+				warnings = append(warnings, fmt.Sprintf("%q may be misspelt, so what %q matches is kept too: "+
+					"correct the name, or write `%s` if it is right", near.pattern, rule.Text, near.replacedBy(inClass(near.name))))
+			}
+		}
+	}
+	if s.untried > 0 {
+		warnings = append(warnings, fmt.Sprintf("the spelling of %d patterns after the first %d is not checked", s.untried, maxSpellings))
+	}
+	return rules, warnings, nil
+}
+
+// inClass returns a pattern for only that name, which is not literal. Unlike a backslash, it survives the file of a job.
+func inClass(name string) string {
+	i := strings.IndexFunc(name, func(c rune) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' })
+	if i < 0 {
+		return `\` + name
+	}
+	return name[:i] + "[" + name[i:i+1] + "]" + name[i+1:]
 }
 
 // CheckSpelling is the part of Check for a command that deletes nothing. It refuses a path that leads nowhere only
-// if a directory of nearly that name holds something that is in danger.
+// if its rest exists in a directory of nearly that name, and is in danger there.
 func (p Paths) CheckSpelling(patterns []string) error {
 	c := &checker{Paths: p, listings: map[string][]string{}}
-	for _, pattern := range slices.DeleteFunc(slices.Clone(patterns), func(pattern string) bool { return !path.IsAbs(Bare(pattern)) }) {
-		fixed, rest := splitAtWildcard(Bare(pattern))
-		at, _ := c.nearest(fixed)
-		if at == fixed {
+	for _, pattern := range patterns {
+		if !path.IsAbs(Bare(pattern)) {
 			continue
 		}
+		fixed, rest := splitAtWildcard(Bare(pattern))
+		at, _ := c.nearest(fixed)
 		names := namesOf(strings.TrimPrefix(fixed, at))
+		if len(names) < 2 { // /proc is no slip for /proj
+			continue
+		}
 		missing := path.Join(at, names[0])
 		meant := c.similar(missing, append(names[1:], rest...), nil)
 		if meant != "" && c.find(path.Join(at, meant, path.Join(names[1:]...))).Exists {

@@ -35,16 +35,17 @@ func utf16(text string) string {
 
 func TestImportReadsWhatSpreadsheetsSave(t *testing.T) {
 	for name, text := range map[string]string{
-		"plain":             header + "group,7,2000000000000,5000,0,0",
-		"byte order mark":   "\ufeff" + header + "# staff\r\nGroup, 7 ,2000000000000,5k,,\r\n",
-		"semicolons":        "sep=;\r\nkind;id;bytes;files\r\ngroup;7;2.000.000.000.000;5000,00\r\n",
-		"Unicode text":      utf16("kind\tid\tbytes\tfiles\r\ngroup\t7\t2E+12\t5000\r\n"),
-		"old Mac":           "kind,id,bytes,files\rgroup,7,2.00E+12,5000.0\r",
-		"title and padding": "Limits of M\xe4rz,,,\n,,,\nkind,id,bytes,files\ngroup,7,2000000000000,5000\n,,,\n",
-		"other columns":     "Note,Files,Soft_Bytes,Bytes,ID,Kind\n\"until May, then ask\",\"5,000\",none,\"2,000,000,000,000\",7.0,group\n",
-		"joined files":      header + "id,files,kind,bytes\n7,5000,group,2000000000000",
-		"same width":        "kind,id,bytes,files\nkind,id,files,bytes\ngroup,7,5000,2000000000000",
-		"short row":         header + "group,7,2 000 000 000 000,5'000",
+		"plain":               header + "group,7,2000000000000,5000,0,0",
+		"a title with a kind": "Limits by user, group, and project 2026\n" + header + "group,7,2000000000000,5k,,\n",
+		"byte order mark":     "\ufeff" + header + "# staff\r\nGroup, 7 ,2000000000000,5k,,\r\n",
+		"semicolons":          "sep=;\r\nkind;id;bytes;files\r\ngroup;7;2.000.000.000.000;5000,00\r\n",
+		"Unicode text":        utf16("kind\tid\tbytes\tfiles\r\ngroup\t7\t2E+12\t5000\r\n"),
+		"old Mac":             "kind,id,bytes,files\rgroup,7,2.00E+12,5000.0\r",
+		"title and padding":   "Limits of M\xe4rz,,,\n,,,\nkind,id,bytes,files\ngroup,7,2000000000000,5000\n,,,\n",
+		"other columns":       "Note,Files,Soft_Bytes,Bytes,ID,Kind\n\"until May, then ask\",\"5,000\",none,\"2,000,000,000,000\",7.0,group\n",
+		"joined files":        header + "id,files,kind,bytes\n7,5000,group,2000000000000",
+		"same width":          "kind,id,bytes,files\nkind,id,files,bytes\ngroup,7,5000,2000000000000",
+		"short row":           header + "group,7,2 000 000 000 000,5'000",
 	} {
 		if got := imported(text); got != "group,7,2000000000000,5000,0,0" {
 			t.Errorf("%s: %s", name, got)
@@ -87,6 +88,7 @@ func TestImportNamesWhatItRefuses(t *testing.T) {
 		"group,7,1,,,\n" + header:                      "line 1 has limits, and is above the header",
 		"name,kind,id,bytes\n#N/A,user,7,-1":           "line 2: bytes",
 		"kind,id,bytes,note\nuser,7,1,\"\nuser,8,1,\"": "line 2: a quote makes the next row",
+		"name,kind,id,bytes\n\"#¡REF!\",user,7,-1":     "line 2: bytes",
 		"PK\x03\x04":                                   "save it as CSV",
 	} {
 		if got := imported(text); !strings.Contains(got, want) {

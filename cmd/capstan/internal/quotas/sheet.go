@@ -30,10 +30,15 @@ var errLongRow = fmt.Errorf("a row is longer than %d KiB, or a quote is never cl
 
 var (
 	// formulaError finds the result of a failed formula at the start of a row, where it would begin a comment.
-	formulaError = regexp.MustCompile(`(?m)^(#(?:N/?[ADV]|[A-Z0-9/]+[!?]))([,;\t|])`)
-	// limitRow finds a row with a kind of owner and a number.
-	limitRow = regexp.MustCompile(`(?im)(?:^|[,;\t|]) *(?:user|group|default[-_ ]user) *[,;\t|].*\d`)
+	formulaError = regexp.MustCompile(`(?m)^"?(#(?:N/?[A-Z]|[^\s\p{Ll},;|"]+[!?]))"?([,;\t|])`)
+	kindCell     = regexp.MustCompile(`(?i)^ *(user|group|default[-_ ]user) *$`)
+	numberCell   = regexp.MustCompile(`^ *\d`)
 )
+
+// hasLimits reports whether a row has a kind of owner and a number.
+func hasLimits(cells []string) bool {
+	return slices.ContainsFunc(cells, kindCell.MatchString) && slices.ContainsFunc(cells, numberCell.MatchString)
+}
 
 // sheet is a table as a spreadsheet saves it.
 type sheet struct {
@@ -85,7 +90,7 @@ func openSheet(raw []byte) (*sheet, error) {
 			if err == nil && isHeader(cells) {
 				return s, cmp.Or(aboveHeader, s.takeHeader(cells))
 			}
-			if aboveHeader == nil && limitRow.MatchString(strings.Join(cells, ",")) {
+			if aboveHeader == nil && hasLimits(cells) {
 				aboveHeader = fmt.Errorf("line %d has limits, and is above the header: move the header to the top", line)
 			}
 		}
@@ -164,8 +169,9 @@ func (s *sheet) readRow() ([]string, error) {
 
 // checkCells refuses a row whose cells may have slipped, as after 1,5G without quotes, or have swallowed further rows.
 func (s *sheet) checkCells(cells []string) error {
+	comma := string(s.in.Comma)
 	for _, cell := range cells {
-		if limitRow.MatchString(cell) && strings.Count(cell, string(s.in.Comma)) >= s.width-1 {
+		if parts := strings.Split(strings.ReplaceAll(cell, "\n", comma), comma); len(parts) >= s.width-1 && hasLimits(parts) {
 			return errors.New("a quote makes the next row a part of its cell: remove the quote")
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/cmd/capstan/internal/treecopy"
 	"github.com/capstan-fs/capstan/internal/base/mirrorname"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
@@ -148,6 +149,9 @@ func (d *liveDir) openLock() (*node, error) {
 
 // Round brings the target to the present. Its Status also says what a failed round has done.
 func (m *Mirror) Round(ctx context.Context) (_ Status, err error) {
+	if err := treecopy.CheckOptions(m.Jobs, m.SkipXattrs); err != nil {
+		return Status{}, err
+	}
 	r := &round{Mirror: m, ctx: ctx}
 	if r.source, err = openLive(m.Source); err != nil {
 		return Status{}, err

@@ -48,6 +48,9 @@ type Restored struct {
 // Restore makes the live directory equal to one at or below DIR/.snap/NAME. It first takes a snapshot, and
 // goes by the diff from there. So nothing is lost, and another run completes an interrupted one.
 func (c Copier) Restore(ctx context.Context, path string, o RestoreOptions) (Restored, error) {
+	if err := treecopy.CheckOptions(c.Jobs, c.SkipXattrs); err != nil {
+		return Restored{}, err
+	}
 	at, err := locate(path)
 	if err != nil {
 		return Restored{}, err

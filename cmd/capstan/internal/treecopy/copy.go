@@ -159,14 +159,22 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	return err
 }
 
-func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
-	if c.Jobs < 1 || c.Jobs > MaxJobs {
-		return nil, fmt.Errorf("the number of jobs is %d, and must be from 1 to %d", c.Jobs, MaxJobs)
+// CheckOptions lets a command refuse what Run would, before it prepares the copy with changes of its own.
+func CheckOptions(jobs int, skipXattrs []string) error {
+	if jobs < 1 || jobs > MaxJobs {
+		return fmt.Errorf("the number of jobs is %d, and must be from 1 to %d", jobs, MaxJobs)
 	}
-	for _, pattern := range c.SkipXattrs {
+	for _, pattern := range skipXattrs {
 		if err := checkXattrPattern(pattern); err != nil {
-			return nil, fmt.Errorf("xattr pattern %q: %w", pattern, err)
+			return fmt.Errorf("xattr pattern %q: %w", pattern, err)
 		}
+	}
+	return nil
+}
+
+func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
+	if err := CheckOptions(c.Jobs, c.SkipXattrs); err != nil {
+		return nil, err
 	}
 	r, err := c.newRun(ctx)
 	if err != nil {

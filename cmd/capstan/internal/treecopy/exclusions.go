@@ -59,11 +59,6 @@ func (r *run) settleDoubts() error {
 			}
 		}
 	}
-	if r.Delete {
-		for _, rule := range r.exclusions {
-			rule.DoubtSpelling()
-		}
-	}
 	trial := exclude.NewTrial(r.exclusions, (*exclude.Rule).Add)
 	if trial == nil {
 		return nil

@@ -60,8 +60,10 @@ func (r *run) findQuota(d *dir) (want, have extras.Quota, err error) {
 	case d.parent == nil:
 		r.keptTopQuota.Store(!want.Or(have).Equal(have.Or(want)))
 		want = have.Or(want)
-	case !r.Delete, r.keptRecords.mayBeVolume(d): // its quota is what makes it a volume
+	case !r.Delete:
 		want = want.Or(have)
+	case want.Bytes == 0 && r.keptRecords.mayBeVolume(d): // that limit is what makes it a volume
+		want.Bytes = have.Bytes
 	}
 	return want, have, nil
 }
