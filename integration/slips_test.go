@@ -94,7 +94,7 @@ var slips = map[string][]slip{
 		warned("$(mkdir -p $M/boxes/ann/{inbox,old}; echo $M/boxes) --unused 1ms --apply --empty-dirs --exclude '/ann/inbox/*' && "+
 			"test -d $M/boxes/ann/inbox", "matched nothing"),
 		refused("--forget typo", "no record"),
-		warned("--job <(printf 'DIR=/scratch\\nUNUSED=1ms\\nCAPSTAN_OPTS=--exclude=/scratch/*/{jbo,f}') --apply", `"/scratch/*/job" matches is kept`),
+		warned("--direct /scratch --unused 1ms --apply --exclude '/scratch/*/{jbo,f}'", `"/scratch/*/job" matches is kept`),
 		warned(". --unused 1ms --apply --exclude ann/jbo --exclude /f", `"ann/job" matches is kept`),
 		refused(stopped("purge --direct /scratch/ --unused 1ms --apply"), "the path ends in a slash"),
 	},
