@@ -200,5 +200,6 @@ func (p *pg) scrubSummary() ScrubSum {
 	s, shards := ScrubSum(p.scrubs.Summary()), p.coder.Scrubbed()
 	s.Running = s.Running || shards.Running
 	s.Bad, s.Mended, s.Unsure = s.Bad+shards.Bad, s.Mended+shards.Mended, s.Unsure+shards.Lost
+	s.Unread = shards.Unread
 	return s
 }

@@ -88,6 +88,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 		Allowed: p.mayDelete, Keeps: p.release.Keeps, Emptied: p.emptied})
 	p.coder = p.newCoder()
 	p.repairs.Shards = p.coder
+	p.scrubs.Shards = p.coder
 
 	p.lostCount = lostcount.New(objects, p.disk)
 	p.members = membership.New(e, set, log, p.leases, o.progress)

@@ -41,7 +41,7 @@ func TestShardsWithBadBlocksInDifferentRowsRepairEachOther(t *testing.T) {
 				if finder == "read" {
 					w.wantContent("o", data)
 				} else {
-					coder.Scrub(true)
+					coder.Scrub(true, "")
 				}
 				w.run(60)
 				if s := w.coding(); s.Lost+s.Degraded+coder.Scrubbed().Lost > 0 {

@@ -18,6 +18,9 @@ type ScrubSum struct {
 	Differ  uint64 `json:"differ"`  // copies that differ from the majority
 	Mended  uint64 `json:"mended"`  // copies replaced
 	Unsure  uint64 `json:"unsure"`  // objects of which nobody knows which copy is good
+
+	Unread      uint64 `json:"unread,omitempty"`      // objects of which a holder of shards has not answered
+	Interrupted bool   `json:"interrupted,omitempty"` // the PG's members have changed before its end
 }
 
 // Scrub starts one on a PG of which this OSD is the active primary.
@@ -30,7 +33,6 @@ func (o *OSD) Scrub(id wire.PGID, deep, repair bool) error {
 		return fmt.Errorf("pg %v is being scrubbed", id)
 	}
 	p.scrubs.Start(deep, repair)
-	p.coder.Scrub(deep)
 	return nil
 }
 
@@ -61,6 +63,5 @@ func (o *OSD) scheduleScrub() {
 	}
 	if next != nil && !running {
 		next.scrubs.StartScheduled()
-		next.coder.Scrub(true)
 	}
 }

@@ -64,6 +64,53 @@ func TestAMovedShardStaysUntilItsNewCopyHasBeenRead(t *testing.T) {
 	w.wantContent("o1", textBytes(256<<10))
 }
 
+func TestAWiderProfileKeepsTheOldShardsUntilTheNewOnesHaveBeenRead(t *testing.T) {
+	w, _, added, _ := newMovingTrio(t)
+	w.changeMap(func(_ *clustermap.OSDMap, c *clustermap.Coding) { c.M = 2 })
+	for w.stores[added].Count(shards.PG(1)) == 0 {
+		w.run(1)
+	}
+	w.stores[added].DamageAt(shards.PG(1), w.stores[added].ListObjects(shards.PG(1), "", 1)[0].Name, 0, 1)
+	w.run(155)
+	if n := len(w.blockMap("o1").Shards); n != 2 {
+		t.Errorf("the map names %d shards, of which one is bad", n)
+	}
+	w.run(1000)
+	if n := len(w.blockMap("o1").Shards); n != 3 {
+		t.Errorf("the map names %d shards after another attempt: %+v", n, w.coding())
+	}
+	w.wantContent("o1", textBytes(256<<10))
+}
+
+func TestADeepScrubCountsOnlyWhenAllShardsWereChecked(t *testing.T) {
+	w, _, _, _ := newMovingTrio(t)
+	silent := true
+	w.lose = func(to wire.OSDID, m wire.Message) bool {
+		get, is := m.(*wire.ShardGet)
+		return silent && is && get.Use == wire.ShardForVerify
+	}
+	scrub := func(ticks int) PGState {
+		t.Helper()
+		if !w.osds[0].Scrubbed(testPG).Running {
+			if err := w.osds[0].Scrub(testPG, true, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.run(ticks)
+		return w.osds[0].Query(w.now)[0]
+	}
+	if s := scrub(5); s.DeepScrubbedAt != 0 || !s.Scrub.Running {
+		t.Errorf("while a holder is asked: %+v", s)
+	}
+	if s := scrub(1000); s.DeepScrubbedAt != 0 || s.Scrub.Running || s.Scrub.Unread != 1 {
+		t.Errorf("after its silence: %+v", s)
+	}
+	silent = false
+	if s := scrub(50); s.DeepScrubbedAt == 0 || s.Scrub.Unread != 0 {
+		t.Errorf("after its answer: %+v", s)
+	}
+}
+
 func TestAMoveLeavesRoomForClientsAndARebuildDoesNotWait(t *testing.T) {
 	w, from, to, drain := newMovingTrio(t)
 	w.fillTo(to, 91)
@@ -76,7 +123,7 @@ func TestAMoveLeavesRoomForClientsAndARebuildDoesNotWait(t *testing.T) {
 
 	old := w.stores[from].ListObjects(shards.PG(1), "", 1)[0].Name
 	w.stores[from].DamageAt(shards.PG(1), old, 0, 1)
-	w.osds[0].pgs[testPG].coder.Scrub(true)
+	w.osds[0].pgs[testPG].coder.Scrub(true, "")
 	w.run(10)
 	w.wantShards(to, 1)
 	w.wantShards(from, 0)

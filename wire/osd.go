@@ -517,6 +517,9 @@ type PGScrubReply struct {
 	Differ   uint64 // copies that differ from the majority
 	Mended   uint64 // copies replaced
 	Unsure   uint64 // objects of which nobody knows which copy is good
+
+	Unread      uint64 `wire:"optional,7"` // objects of which a holder of shards has not answered
+	Interrupted bool   `wire:"optional,7"` // the PG's members have changed before its end
 }
 
 // PGList (tool to primary) asks for the objects of a PG behind a name, at most Max.

@@ -581,7 +581,8 @@ func (d *Daemon) scrub(m *wire.PGScrub) *wire.PGScrubReply {
 		d.log.Info().Stringer("pg", m.PG).Bool("deep", m.Deep).Bool("repair", m.Repair).Msg("scrub")
 	}
 	s := d.core.Scrubbed(m.PG)
-	return &wire.PGScrubReply{Deep: s.Deep, Running: s.Running, Objects: s.Objects, Bytes: s.Bytes, Skipped: s.Skipped, Bad: s.Bad, Differ: s.Differ, Mended: s.Mended, Unsure: s.Unsure}
+	return &wire.PGScrubReply{Deep: s.Deep, Running: s.Running, Objects: s.Objects, Bytes: s.Bytes, Skipped: s.Skipped, Bad: s.Bad, Differ: s.Differ, Mended: s.Mended, Unsure: s.Unsure,
+		Unread: s.Unread, Interrupted: s.Interrupted}
 }
 
 // list names objects for a tool; called with mu held.

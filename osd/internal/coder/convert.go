@@ -132,6 +132,10 @@ func (c *Coder) store(t *task, was object.Stat, m *blockmap.Map, holders []wire.
 		fillLimit: func(holder wire.OSDID) uint8 { return c.encodingLimit(holder, was, m) }}
 	c.put(t, d, func() {
 		c.encodingPause = backoff{}
+		if reachesNewHolder(c.stateOf(t.name).blocks, m) {
+			c.stage(t, &staged{name: t.name, recoding: &recoding{was, m}, walk: t.walk})
+			return
+		}
 		c.whenAllowed(t, func() bool { return c.install(t, was, m) })
 	})
 }

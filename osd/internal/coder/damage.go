@@ -113,14 +113,32 @@ type Scrubbed struct {
 	Bad     uint64 // shards
 	Mended  uint64 // shards
 	Lost    uint64 // objects
+	Unread  uint64 // objects of which a holder has not answered, although its disk may be there
+
+	upTo string // the name of the last object before the first of those
 }
 
-// Scrub begins to check all shards. In a deep scrub the holders read them.
-func (c *Coder) Scrub(deep bool) {
+// Scrub begins to check the shards of the objects after a name. In a deep scrub the holders read them.
+func (c *Coder) Scrub(deep bool, after string) {
+	c.scrub = Scrubbed{Deep: deep, upTo: after}
 	if c.refresh() {
-		c.scrub = Scrubbed{Deep: deep}
 		c.checks.restart()
+		c.checks.cursor = after
 		c.seekTurn()
+	}
+}
+
+// Checked implements scrub.Shards.
+func (c *Coder) Checked() (upTo string, running, gaps bool) {
+	return c.scrub.upTo, c.checks.running() || c.task != nil && c.task.walk == &c.checks, c.scrub.Unread > 0
+}
+
+// noteChecked follows the check of an object in a scrub.
+func (s *Scrubbed) noteChecked(name string, isWhole bool) {
+	if !isWhole {
+		s.Unread++
+	} else if s.Unread == 0 {
+		s.upTo = name
 	}
 }
 
@@ -148,11 +166,12 @@ func (c *Coder) check(t *task, m *blockmap.Map) {
 			return
 		}
 		x.close()
-		allAnswered := true
+		allAnswered, missed := true, false
 		for i, k := range x.calls {
 			switch s := m.Shards[i]; {
 			case k.reply == nil || !c.env.Map.IsUp(s.Holder):
 				allAnswered = false
+				missed = missed || !c.env.Map.StoreGone(s.Holder)
 			case k.reply.Status != wire.ShardOK || k.reply.CRC != s.CRC:
 				if c.noteDamage(t.name, s.ID, badRanges(k.reply), true) && scrubbing {
 					c.scrub.Bad++
@@ -163,6 +182,9 @@ func (c *Coder) check(t *task, m *blockmap.Map) {
 		}
 		if allAnswered && use == wire.ShardForVerify {
 			c.endRecheck(t.name)
+		}
+		if scrubbing {
+			c.scrub.noteChecked(t.name, !missed)
 		}
 		if c.Lost(t.name) && scrubbing {
 			c.scrub.Lost++

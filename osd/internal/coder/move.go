@@ -19,7 +19,8 @@ type staged struct {
 	plan     []transfer
 	from, to []blockmap.Shard // all shards of the object
 	placed   []placedShard
-	walk     *walk // that found it
+	recoding *recoding // if set, it stands in place of plan, from and to
+	walk     *walk     // that found it
 	at       int64
 }
 
@@ -35,6 +36,9 @@ func (c *Coder) plan(name string, m *blockmap.Map) []transfer {
 	plan := c.transfers(m.Code(), m.Shards, c.damagedIDs(name))
 	if len(plan) == 0 || plan[0].rebuilds {
 		return plan
+	}
+	if c.isRecoding(name) {
+		return nil
 	}
 	if s := c.stagedOf(name); c.env.Now < c.movesPause.until || s != nil && slices.Equal(s.plan, plan) && slices.Equal(s.from, m.Shards) {
 		return nil
@@ -74,12 +78,16 @@ func (c *Coder) move(t *task, m *blockmap.Map) {
 			return
 		}
 		d.fillLimit, d.noRoom = func(wire.OSDID) uint8 { return wire.BackgroundFillPct }, &c.movesPause
-		c.put(t, d, func() {
-			s.placed, s.at, t.placed = t.placed, c.env.Now, nil
-			c.staged = append(c.staged, s)
-			c.finish(t)
-		})
+		c.put(t, d, func() { c.stage(t, s) })
 	})
+}
+
+// stage ends a task whose new shards are stored.
+func (c *Coder) stage(t *task, s *staged) {
+	c.dropStaged(func(other *staged) bool { return other.name == t.name })
+	s.placed, s.at, t.placed = t.placed, c.env.Now, nil
+	c.staged = append(c.staged, s)
+	c.finish(t)
 }
 
 func (c *Coder) stagedDue() bool {
@@ -101,6 +109,9 @@ func (c *Coder) dropStaged(match func(*staged) bool) {
 		if drop {
 			garbage = append(garbage, s.placed...)
 		}
+		if drop && s.recoding != nil {
+			c.resting.miss(c.env.Now, c.Log.Last())
+		}
 		return drop
 	})
 	c.delete(garbage)
@@ -121,22 +132,11 @@ func (c *Coder) readBack(t *task, s *staged, pause *backoff) {
 		c.finish(t)
 		return
 	}
-	x := c.newExchange()
+	var copies []blockmap.Shard
 	for _, p := range s.plan {
-		c.askShard(x, t.name, s.to[p.index], 0, m.ShardBytes(), wire.ShardForReadBack)
+		copies = append(copies, s.to[p.index])
 	}
-	x.poll = func() {
-		if x.awaitsReply() && x.age() < taskPatienceNs {
-			return
-		}
-		x.close()
-		for i, k := range x.calls {
-			if k.reply == nil || k.reply.Status != wire.ShardOK || k.reply.CRC != s.to[s.plan[i].index].CRC {
-				pause.fail(c.env.Now, maxPutPauseNs)
-				c.abandon(t)
-				return
-			}
-		}
+	c.readCopies(t, copies, m.ShardBytes(), pause, func() {
 		c.whenAllowed(t, func() bool {
 			if m := current(); m != nil {
 				c.scrub.Mended += uint64(c.mends(t.name, s.to))
@@ -145,5 +145,27 @@ func (c *Coder) readBack(t *task, s *staged, pause *backoff) {
 			}
 			return true
 		})
+	})
+}
+
+// readCopies has new shards read by their holders. Unless all are sound, it lengthens the pause and abandons the task.
+func (c *Coder) readCopies(t *task, copies []blockmap.Shard, size uint64, pause *backoff, then func()) {
+	x := c.newExchange()
+	for _, shard := range copies {
+		c.askShard(x, t.name, shard, 0, size, wire.ShardForReadBack)
+	}
+	x.poll = func() {
+		if x.awaitsReply() && x.age() < taskPatienceNs {
+			return
+		}
+		x.close()
+		for i, k := range x.calls {
+			if k.reply == nil || k.reply.Status != wire.ShardOK || k.reply.CRC != copies[i].CRC {
+				pause.fail(c.env.Now, maxPutPauseNs)
+				c.abandon(t)
+				return
+			}
+		}
+		then()
 	}
 }

@@ -128,6 +128,8 @@ func (c *Coder) beginTask() {
 		switch s := c.stateOf(t.name); {
 		case t.action == move && s.blocks != nil:
 			c.move(t, s.blocks)
+		case t.action == confirm && t.staged.recoding != nil:
+			c.confirmRecoding(t, t.staged.recoding)
 		case t.action == confirm:
 			c.readBack(t, t.staged, &c.movesPause)
 		case t.action == check && s.blocks != nil:
@@ -135,7 +137,7 @@ func (c *Coder) beginTask() {
 		case t.action == check:
 			c.endRecheck(t.name)
 			c.finish(t)
-		case t.action != encode || s.conversion == none || c.resting.has(t.name):
+		case t.action != encode || s.conversion == none || c.resting.has(t.name) || c.isRecoding(t.name):
 			c.finish(t)
 		case c.obstacle(s.conversion) != "":
 			c.abandon(t)
@@ -193,7 +195,7 @@ func (c *Coder) abandon(t *task) {
 
 // retry sees to it that a task is done later. The tally and the damage list remember moves.
 func (c *Coder) retry(t *task) {
-	if t.action == encode {
+	if t.action == encode || t.staged != nil && t.staged.recoding != nil {
 		c.resting.miss(c.env.Now, c.Log.Last())
 	}
 }

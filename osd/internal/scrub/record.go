@@ -92,9 +92,9 @@ func (s *Scrubber) save(r record) {
 }
 
 // saveCursor records how far the running deep scrub has come.
-func (s *Scrubber) saveCursor() {
+func (s *Scrubber) saveCursor(cursor string) {
 	r := s.dated()
-	r.running, r.cursor = true, s.run.after
+	r.running, r.cursor = true, cursor
 	s.save(r)
 }
 
@@ -115,6 +115,8 @@ func (s *Scrubber) DueAt(periodNs int64) int64 {
 		s.save(r)
 	}
 	switch r := s.record; {
+	case r.running && s.failedAt != 0:
+		return min(s.failedAt, s.env.Unix) + periodNs/retriesPerPeriod
 	case r.running:
 		return 0
 	case r.scrubbed:

@@ -64,6 +64,7 @@ type Deps struct {
 	Objects   Objects
 	Disk      *sched.Lane
 	Repairer  Repairer
+	Shards    Shards
 	TakeSpace func(n uint64) bool
 	Busy      func(name string) bool // the object has uncommitted entries
 }
@@ -74,7 +75,8 @@ type Summary struct {
 	At                      int64
 	Objects, Bytes, Skipped uint64
 	Bad, Differ, Mended     uint64
-	Unsure                  uint64
+	Unsure, Unread          uint64
+	Interrupted             bool
 }
 
 // Scrubber scrubs one PG.
@@ -93,6 +95,9 @@ type Scrubber struct {
 	savedAt  int64
 	shared   bool // the members of this interval were sent the record
 	readBack readBack
+	// awaitsShards says that a deep scrub has compared all replicas, and is not recorded yet.
+	awaitsShards bool
+	failedAt     int64 // when such a scrub last ended with unread shards, in Unix nanoseconds
 
 	// On a member.
 	request     *wire.ScrubReq // the newest, while a range is being read
@@ -136,6 +141,8 @@ func New(e *env.Env, d Deps) *Scrubber {
 // NewInterval ends a running scrub. Its jobs are cancelled.
 func (s *Scrubber) NewInterval() {
 	s.readBack = readBack{}
+	s.summary.Interrupted = s.summary.Interrupted || s.run != nil || s.awaitsShards
+	s.awaitsShards = false
 	s.run, s.summary.Running, s.shared, s.request, s.readingPart = nil, false, false, nil, false
 }
 
@@ -146,10 +153,16 @@ func (s *Scrubber) Running() bool { return s.run != nil }
 func (s *Scrubber) Summary() Summary { return s.summary }
 
 // Start begins a scrub on an active primary.
-func (s *Scrubber) Start(deep, repair bool) { s.startAfter("", deep, repair) }
+func (s *Scrubber) Start(deep, repair bool) { s.startWithShards("", deep, repair) }
 
 // StartScheduled begins a deep scrub, or resumes the one that was interrupted.
-func (s *Scrubber) StartScheduled() { s.startAfter(s.record.cursor, true, false) }
+func (s *Scrubber) StartScheduled() { s.startWithShards(s.record.cursor, true, false) }
+
+func (s *Scrubber) startWithShards(cursor string, deep, repair bool) {
+	s.settleShards()
+	s.Shards.Scrub(deep, cursor)
+	s.startAfter(cursor, deep, repair)
+}
 
 func (s *Scrubber) startAfter(cursor string, deep, repair bool) {
 	s.run = &run{repair: repair, whole: cursor == "", after: cursor, sum: Summary{Deep: deep, Running: true, At: s.env.Now}}
@@ -169,6 +182,7 @@ func (s *Scrubber) Written(name string) {
 
 // Tick repeats lost requests and continues after repairs.
 func (s *Scrubber) Tick() {
+	s.settleShards()
 	switch r := s.run; {
 	case r == nil:
 	case r.own != nil && len(r.written) > maxWritten:
@@ -197,11 +211,12 @@ func (s *Scrubber) proceed() {
 			s.finishReadBack()
 		}
 		if r.sum.Deep && !r.onlyReadBack {
-			s.save(record{scrubbed: true, at: s.env.Unix, unread: s.record.unread})
+			s.awaitsShards = true
+			s.settleShards()
 		}
 	default:
 		if r.sum.Deep && !r.onlyReadBack && s.env.Now-s.savedAt >= saveEveryNs {
-			s.saveCursor()
+			s.saveCursor(s.cursor())
 		}
 		s.readChunk()
 	}

@@ -71,6 +71,10 @@ func Scrub(ctx context.Context, e *connect.Env, pg string, deep, repair, wait bo
 			continue
 		}
 		sums = append(sums, *s)
+		if s.Unread > 0 {
+			errs = append(errs, fmt.Errorf("pg %v: the shards of %d objects were not all checked, because an OSD did not answer: "+
+				"repeat this when all OSDs are up", id, s.Unread))
+		}
 		if s.Unsure > 0 {
 			errs = append(errs, fmt.Errorf("pg %v: %d objects of which no copy is surely good", id, s.Unsure))
 		}
@@ -111,7 +115,11 @@ func scrubOne(ctx context.Context, e *connect.Env, m *monc.Client, self wire.Ins
 		if a.Errno != 0 && !again {
 			return nil, fmt.Errorf("%s: %w", a.Text, errScrubLater)
 		}
-		s.ScrubSum = osd.ScrubSum{Deep: a.Deep, Running: a.Running, Objects: a.Objects, Bytes: a.Bytes, Skipped: a.Skipped, Bad: a.Bad, Differ: a.Differ, Mended: a.Mended, Unsure: a.Unsure}
+		s.ScrubSum = osd.ScrubSum{Deep: a.Deep, Running: a.Running, Objects: a.Objects, Bytes: a.Bytes, Skipped: a.Skipped, Bad: a.Bad, Differ: a.Differ, Mended: a.Mended, Unsure: a.Unsure,
+			Unread: a.Unread, Interrupted: a.Interrupted}
+		if a.Interrupted && !a.Running {
+			return nil, fmt.Errorf("pg %v has changed its members during the scrub: %w", id, errScrubLater)
+		}
 		if !a.Running || !wait {
 			return s, nil
 		}
