@@ -38,6 +38,24 @@ func TestAMovedMonitorCrowdsNoRack(t *testing.T) {
 	}
 }
 
+func TestARemovedServersMonitorStaysInItsRack(t *testing.T) {
+	for _, monitors := range []int{3, 5} {
+		g := withServers(racked(t, true, "r0", "r1", "r2", "r0", "r1", "r2"))
+		g.s.Policy = &Policy{KeepsFormer: true}
+		g.s.Servers.Servers[2].Disks = nil
+		for _, server := range g.s.Servers.Servers[3:monitors] {
+			g.s.Mon.Mons = append(g.s.Mon.Mons, server.monitor())
+		}
+		next, err := g.s.Apply(&ServerRemove{Name: "h2"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, has := next.Mon.ByName("h5"); !has || len(next.Mon.Mons) != monitors {
+			t.Errorf("of %d monitors, these are left: %v", monitors, next.Mon.Mons)
+		}
+	}
+}
+
 func TestAMonitorIsAbandonedOnlyAfterItsOSDsAndWithoutAHold(t *testing.T) {
 	g := withServers(racked(t, true, "", "", "", ""))
 	wantAfter := func(seconds int, want ...string) {

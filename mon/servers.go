@@ -204,6 +204,10 @@ func (c *ServerRemove) apply(e *edit) error {
 	if err := (&MonRemove{Name: c.Name}).apply(e); err != nil {
 		return err
 	}
+	// Monitors before 0.7.0 must come to the same result, and choose no heir.
+	if heir, found := e.old.MonitorHeir(c.Name); found && len(e.old.Mon.Mons)%2 == 1 && e.old.keepsFormer() {
+		e.monMap().Mons = append(e.monMap().Mons, heir)
+	}
 	for _, s := range t.Servers {
 		if t.stays(s) && slices.ContainsFunc(s.Disks, func(d Disk) bool { return e.old.OSD.OSDs[d.OSD].Up }) {
 			e.offerMonitor(s)

@@ -186,7 +186,8 @@ func retireCmd() *cobra.Command {
 			return nil, "", err
 		}
 		if noWait {
-			return result{namedServers{servers}, r.Load, false, r.Ended}, fmt.Sprintf("moving %v; %s finishes the work", r.Load, again), nil
+			return result{namedServers{servers}, r.Load, false, r.Ended}, fmt.Sprintf("moving %v; %s finishes the work", r.Load, again),
+				r.MoveMonitors(ctx)
 		}
 		err = r.Finish(ctx)
 		if ctx.Err() != nil {
@@ -197,7 +198,7 @@ func retireCmd() *cobra.Command {
 	cmd := v.command(&cobra.Command{Use: "retire NAME…", Short: "Move everything off servers, then remove them", Args: cobra.MinimumNArgs(1),
 		Long: `Moves the data, the monitor and the ranks of the servers to others. Then stops
 the servers and removes them, as server rm does. If it is interrupted, repeat it.`})
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "only begin to move the data")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "move the monitor, and only begin to move the data")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "keep the servers after all, and move their data back")
 	exclusive(cmd, "--cancel never waits", "cancel", "no-wait")
 	return cmd

@@ -138,9 +138,13 @@ func (r *Retirement) left(v view) (load Load) {
 	return load
 }
 
-// Finish moves the monitors, waits for the drain, stops the servers and removes them.
-func (r *Retirement) Finish(ctx context.Context) error {
-	for _, step := range []func(context.Context, view) (waitsFor string, err error){r.moveMonitors, r.empty, r.readBack, r.stop} {
+// MoveMonitors ends the move that Drain has begun, during which an even number of monitors may vote.
+func (r *Retirement) MoveMonitors(ctx context.Context) error {
+	return r.awaitSteps(ctx, r.moveMonitors)
+}
+
+func (r *Retirement) awaitSteps(ctx context.Context, steps ...func(context.Context, view) (waitsFor string, err error)) error {
+	for _, step := range steps {
 		err := r.cluster.await(ctx, func() (string, error) {
 			v, err := r.cluster.view(ctx, r.servers)
 			if err == nil {
@@ -154,6 +158,14 @@ func (r *Retirement) Finish(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// Finish moves the monitors, waits for the drain, stops the servers and removes them.
+func (r *Retirement) Finish(ctx context.Context) error {
+	if err := r.awaitSteps(ctx, r.moveMonitors, r.empty, r.readBack, r.stop); err != nil {
+		return err
 	}
 	for _, name := range r.servers {
 		var ended auth.Removal

@@ -46,6 +46,7 @@ func setupWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.M
 		}
 	}
 	out = append(out, standbyWarnings(om, fm)...)
+	out = append(out, quorumDomainWarnings(om, fm.MetaPool, mm.Mons)...)
 	return append(out, placementWarnings(om)...)
 }
 
