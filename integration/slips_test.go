@@ -112,6 +112,7 @@ var slips = map[string][]slip{
 	"copy": {
 		refused("$(mkdir -p $T/newer/job; echo xx >$T/newer/job/f; echo $T/newer) . --exclude /jbo/f", `did you mean "job"`),
 		warned("$(mkdir -p $T/root/proj; echo $T/root) $(mkdir -p $T/root2/proj; echo $T/root2) --exclude /proc", "matched nothing"),
+		warned("$T/empty . --delete --exclude jbo/ --exclude /f", `"job/" matches is kept`),
 		refused("$T/empty . --exclude-from <(echo)", "excludes nothing"),
 		refused("$T/empty . --delete --skip-xattr ''", "--skip-xattr is empty"),
 		refused("$T/empty . --delete --skip-xattr ceph.inode.flag", `did you mean "ceph.inode.flags"`),

@@ -25,7 +25,7 @@ func (e Exemptions) settleDoubts(ctx context.Context, s *vfs.Session, tree Tree,
 
 // allowForMisspelling adds what the exclusions without a match may stand for.
 func (p *Purge) allowForMisspelling(ctx context.Context, s *vfs.Session, tree Tree) (warnings []string, _ error) {
-	spelling := exclude.NewSpelling(p.Exclude.rules, p.Exclude.addPattern)
+	spelling := exclude.NewSpelling(p.Exclude.rules, p.Exclude.paths.absolute, p.Exclude.addPattern)
 	if spelling == nil {
 		return nil, nil
 	}

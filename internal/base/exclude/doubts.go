@@ -33,6 +33,7 @@ var (
 	gluedFlag = regexp.MustCompile(`--(?:exclude |[a-z-]+=|empty-dirs$)`)
 	// suffixWithComma finds the files of RCS and coverage.py, as in `*,v` and `*.py,cover`.
 	suffixWithComma = regexp.MustCompile(`^\*[^,/]*,(v|cover)$`)
+	otherSeparator  = regexp.MustCompile(`([^\\{;| ])[;| ]+`)
 	blankInChoice   = regexp.MustCompile(`\s*([{,}])\s*`)
 )
 
@@ -69,6 +70,9 @@ func doubtsAbout(rule *Rule, readsFile bool) (doubts []doubt) {
 	}
 	if tight := innermostChoice.ReplaceAllStringFunc(plain, withoutBlanks); tight != plain {
 		doubts = append(doubts, doubt{patterns: []string{tight}, inChoice: true, advice: "leave out the blanks in {A,B}"})
+	}
+	if mended := mendChoices(plain); mended != plain {
+		doubts = append(doubts, doubt{patterns: []string{mended}, advice: "write a choice as {A,B}"})
 	}
 	if unquoted := quotedPart.ReplaceAllString(WithoutComment(text), "$1$2$3"); Bare(unquoted) != plain {
 		inChoice := combinations(unquoted) > 1
@@ -113,6 +117,19 @@ func tails(text string) (all []string) {
 		all = append(all, text)
 	}
 	return all
+}
+
+// mendChoices closes a brace that is left open, and puts commas into braces that have other separators.
+func mendChoices(pattern string) string {
+	if strings.Count(pattern, "{") == strings.Count(pattern, "}")+1 && !strings.Contains(pattern, `\{`) {
+		pattern += "}"
+	}
+	return innermostChoice.ReplaceAllStringFunc(pattern, func(choice string) string {
+		if strings.Contains(choice, ",") {
+			return choice
+		}
+		return otherSeparator.ReplaceAllString(choice, "$1,")
+	})
 }
 
 func withoutBlanks(choice string) string { return blankInChoice.ReplaceAllString(choice, "$1") }
@@ -229,7 +246,7 @@ func (t *Trial) Verdict() error {
 
 // Escaped returns a pattern for the same entries that is in no doubt.
 func Escaped(text string) string {
-	if strings.Contains(text, "${") { // those braces are no choice
+	if strings.Contains(text, "${") || mendChoices(text) != text { // those braces are no choice
 		text = strings.NewReplacer("{", `\{`, "}", `\}`).Replace(text)
 	}
 	text = Bare(text)

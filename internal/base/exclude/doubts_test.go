@@ -55,6 +55,8 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 		"envs# conda":           "before any comment",
 		"--exclude=envs":        "write only that",
 		"*.png,cover":           "",
+		"*/{envs,conda":         "{A,B}",
+		"*/{envs;conda}":        "{A,B}",
 		"envs,":                 "without a separator",
 		"gone  # for ann, envs": "",
 		".env":                  "",

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // These checks are for what need not exist: a name at the top, a choice, and all that follows a wildcard. They
@@ -158,18 +159,19 @@ func misspelt(pattern, missing, meant string) string {
 // numbers are often that close on purpose.
 func IsSlipFor(a, b string) bool {
 	const minLength = 3
-	if a == b || min(len(a), len(b)) < minLength {
+	if a == b || min(utf8.RuneCountInString(a), utf8.RuneCountInString(b)) < minLength {
 		return false
 	}
 	if strings.EqualFold(a, b) {
 		return true
 	}
-	for a != "" && b != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
+	x, y := []rune(a), []rune(b)
+	for len(x) > 0 && len(y) > 0 && x[0] == y[0] {
+		x, y = x[1:], y[1:]
 	}
-	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
+	for len(x) > 0 && len(y) > 0 && x[len(x)-1] == y[len(y)-1] {
+		x, y = x[:len(x)-1], y[:len(y)-1]
 	}
-	swapped := len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0]
-	return (swapped || max(len(a), len(b)) == 1) && !strings.ContainsAny(a+b, "0123456789")
+	swapped := len(x) == 2 && len(y) == 2 && x[0] == y[1] && x[1] == y[0]
+	return (swapped || max(len(x), len(y)) == 1) && !strings.ContainsAny(string(x)+string(y), "0123456789")
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // A name that need not exist may be misspelt all the same, as in /scratch/*/evns. But it may as well be right, beside
-// a directory of nearly that name which any user can make. So a purge neither refuses such a pattern nor trusts it.
-// While the pattern matches nothing, the purge keeps what it would match with that directory's name.
+// a directory of nearly that name which any user can make. So a command neither refuses such a pattern nor trusts it.
+// While the pattern matches nothing, the command keeps what it would match with that directory's name.
 
 const (
 	// maxSpellings limits the patterns and choices whose spelling is tried.
@@ -25,7 +25,8 @@ const (
 type nearName struct {
 	pattern string // as it was written
 	name    string
-	fromEnd int // 0 is the pattern's last name
+	fromEnd int    // 0 is the pattern's last name
+	top     string // see NewSpelling
 
 	mu    sync.Mutex
 	found []string
@@ -59,6 +60,9 @@ func (n *nearName) replacedBy(name string) string {
 func (n *nearName) in(entry string, isDir bool) string {
 	if n.fromEnd == 0 && !isDir {
 		return ""
+	}
+	if n.fromEnd > strings.Count(entry, "/") {
+		entry = path.Join(n.top, entry)
 	}
 	for range n.fromEnd {
 		entry = path.Dir(entry)
@@ -94,19 +98,22 @@ type Spelling struct {
 	Rules List
 
 	add     func(*Rule, string) error
+	top     string
 	tried   []triedPattern
 	untried int
 }
 
 // triedPattern is a rule, or one of its choices.
 type triedPattern struct {
-	written *Rule
-	names   []*nearName
+	written  *Rule
+	names    []*nearName
+	isChoice bool
 }
 
-// NewSpelling returns nil if no rule has a name to try. Add gives a rule a pattern, as the command would.
-func NewSpelling(rules List, add func(*Rule, string) error) *Spelling {
-	s := &Spelling{Rules: slices.Clone(rules), add: add}
+// NewSpelling returns nil if no rule has a name to try. Add gives a rule a pattern, as the command would. If
+// patterns may begin above the tree, top is its path.
+func NewSpelling(rules List, top string, add func(*Rule, string) error) *Spelling {
+	s := &Spelling{Rules: slices.Clone(rules), add: add, top: top}
 	for _, rule := range rules {
 		pattern := Bare(Plain(rule.Text))
 		if rule.Optional || checkCost(pattern) != nil {
@@ -139,12 +146,13 @@ func (s *Spelling) try(written *Rule, pattern string, isChoice bool) {
 		s.Rules = append(s.Rules, written)
 	}
 	for _, near := range names {
+		near.top = s.top
 		other := &Rule{Text: near.replacedBy(anyLongName), Optional: true, observes: true, near: near}
 		if s.add(other, other.Text) == nil {
 			s.Rules = append(s.Rules, other)
 		}
 	}
-	s.tried = append(s.tried, triedPattern{written, names})
+	s.tried = append(s.tried, triedPattern{written, names, isChoice})
 }
 
 // Settled reports whether the rest of the walk can change nothing, because each pattern has matched.
@@ -158,10 +166,13 @@ func (s *Spelling) Corrections() (rules List, warnings []string, _ error) {
 		if p.written.matched.Load() {
 			continue
 		}
+		if p.isChoice {
+			warnings = append(warnings, fmt.Sprintf("the choice %q matched nothing", p.written.Text))
+		}
 		for _, near := range p.names {
 			for _, name := range slices.Sorted(slices.Values(near.found)) {
 				rule := &Rule{Text: near.replacedBy(name), Optional: true}
-				if err := s.add(rule, rule.Text); err != nil {
+				if err := s.add(rule, "- "+rule.Text); err != nil { // the name may look like one of rsync's rules
 					return nil, nil, err
 				}
 				rules = append(rules, rule)
@@ -186,24 +197,35 @@ func inClass(name string) string {
 }
 
 // CheckSpelling is the part of Check for a command that deletes nothing. It refuses a path that leads nowhere only
-// if its rest exists in a directory of nearly that name, and is in danger there.
+// if its rest exists in a directory of nearly that name, and is in danger there. A failed lookup is no such evidence.
 func (p Paths) CheckSpelling(patterns []string) error {
 	c := &checker{Paths: p, listings: map[string][]string{}}
 	for _, pattern := range patterns {
-		if !path.IsAbs(Bare(pattern)) {
-			continue
-		}
-		fixed, rest := splitAtWildcard(Bare(pattern))
-		at, _ := c.nearest(fixed)
-		names := namesOf(strings.TrimPrefix(fixed, at))
-		if len(names) < 2 { // /proc is no slip for /proj
-			continue
-		}
-		missing := path.Join(at, names[0])
-		meant := c.similar(missing, append(names[1:], rest...), nil)
-		if meant != "" && c.find(path.Join(at, meant, path.Join(names[1:]...))).Exists {
-			return &Void{first: misspelt(pattern, missing, meant)}
+		for _, choice := range Choices(Bare(pattern)) {
+			c.err = nil
+			if missing, meant := c.misspeltDirectory(choice); meant != "" && c.err == nil {
+				return &Void{first: misspelt(pattern, missing, meant)}
+			}
 		}
 	}
-	return c.err
+	return nil
+}
+
+func (c *checker) misspeltDirectory(pattern string) (missing, meant string) {
+	fixed, rest := splitAtWildcard(pattern)
+	isAlone := !slices.ContainsFunc(namesOf(pattern)[1:], isLiteral) // /proc is no slip for /proj
+	if !path.IsAbs(pattern) || isAlone || fixed == "/" || path.Dir(fixed) != "/" && c.Rules.Covers(path.Dir(fixed)[1:], true) {
+		return "", ""
+	}
+	at, _ := c.nearest(fixed)
+	if at == fixed {
+		return "", ""
+	}
+	names := namesOf(strings.TrimPrefix(fixed, at))
+	missing = path.Join(at, names[0])
+	meant = c.similar(missing, append(names[1:], rest...), nil)
+	if meant == "" || !c.find(path.Join(at, meant, path.Join(names[1:]...))).Exists {
+		return "", ""
+	}
+	return missing, meant
 }

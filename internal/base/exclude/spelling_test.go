@@ -8,7 +8,7 @@ import (
 )
 
 func TestAPatternWithoutAMatchAlsoKeepsDirectoriesOfNearlyItsName(t *testing.T) {
-	tree := []string{"ann/", "ann/envs/", "ann/envs/a.db", "ann/notes", "bob/", "bob/data/", "bob/date/", "bob/dat*/"}
+	tree := []string{"ann/", "ann/envs/", "ann/envs/a.db", "ann/notes", "bob/", "bob/data/", "bob/date/", "bob/dat*/", ". keep/", "données/"}
 	for pattern, want := range map[string][]string{
 		"/*/evns":        {"/*/envs"},
 		"/[a-z]*/evns":   {"/[a-z]*/envs"},
@@ -19,6 +19,8 @@ func TestAPatternWithoutAMatchAlsoKeepsDirectoriesOfNearlyItsName(t *testing.T) 
 		"anne/envs":      {"ann/envs"},
 		"evns/*.db":      {"envs/*.db"},
 		"datx":           {"data", "date"},
+		".keep":          {". keep"},
+		"donnees":        {"données"},
 		"[e]vns":         nil,
 		"bob/evns":       nil,
 		"ann/note":       nil,
@@ -30,13 +32,13 @@ func TestAPatternWithoutAMatchAlsoKeepsDirectoriesOfNearlyItsName(t *testing.T) 
 			t.Fatal(err)
 		}
 		var got []string
-		if spelling := NewSpelling(rules, (*Rule).Add); spelling != nil {
+		if spelling := NewSpelling(rules, "", (*Rule).Add); spelling != nil {
 			for _, entry := range tree {
 				p := strings.TrimSuffix(entry, "/")
 				spelling.Rules.Has(path.Base(p), p != entry, func(string) string { return p })
 			}
 			corrections, warnings, err := spelling.Corrections()
-			if err != nil || len(warnings) != len(corrections) {
+			if err != nil || len(warnings) < len(corrections) {
 				t.Errorf("%q: %v, with the warnings %q", pattern, err, warnings)
 			}
 			for _, rule := range corrections {

@@ -30,7 +30,7 @@ var errLongRow = fmt.Errorf("a row is longer than %d KiB, or a quote is never cl
 
 var (
 	// formulaError finds the result of a failed formula at the start of a row, where it would begin a comment.
-	formulaError = regexp.MustCompile(`(?m)^"?(#(?:N/?[A-Z]|[^\s\p{Ll},;|"]+[!?]))"?([,;\t|])`)
+	formulaError = regexp.MustCompile(`(?m)^"?(#(?:N/[A-Z]|NV|[^\s\p{Ll},;|"]+[!?]))"?([,;\t|])`)
 	kindCell     = regexp.MustCompile(`(?i)^ *(user|group|default[-_ ]user) *$`)
 	numberCell   = regexp.MustCompile(`^ *\d`)
 )

@@ -122,6 +122,10 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if err := r.settleDoubts(); err != nil {
 		return err
 	}
+	misspelt, err := r.allowForMisspelling()
+	if err != nil {
+		return err
+	}
 	if err := r.checkLikeness(); err != nil {
 		return err
 	}
@@ -132,6 +136,9 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	}
 	if err == nil {
 		c.Warnings = append(c.Warnings, r.exclusions.Warnings()...)
+	}
+	if r.hasSpared.Load() {
+		c.Warnings = append(c.Warnings, misspelt...)
 	}
 	if n := c.inOtherPools.Load(); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d files keep the pool of their source, which is not that of their destination; "+
@@ -210,7 +217,9 @@ type run struct {
 	uid         uint32
 	descriptors int // that the process may have
 	exclusions  exclude.List
-	trial       *exclude.Trial // if set, the walk serves only that
+	spared      exclude.List // from deletion only
+	hasSpared   atomic.Bool
+	isSettled   func() bool // if set, the walk only tries the exclusions, and may end early
 	keptRecords Records
 	flagless    sync.Map // the devices that have no flags
 	retry       *PathSet // takes the failures, unless this pass is the last
@@ -260,12 +269,12 @@ func (r *run) report(path string, below bool, err error) {
 }
 
 func (r *run) excludes(d *dir, name string, isDir bool) bool {
-	if r.trial != nil && r.trial.Settled() {
+	if r.isSettled != nil && r.isSettled() {
 		return true
 	}
 	return d.parent == nil && r.keptRecords.InTree(name) || r.keepsGateway(d, name) ||
 		r.Records == KeepRecords && (r.keptRecords.holdsVolume(d, name) || r.keptRecords.holdsTrash(d, name)) ||
-		r.exclusions.Has(name, isDir, d.path)
+		r.exclusions.Has(name, isDir, d.path) || r.spares(d, name, isDir)
 }
 
 func (r *run) skips(xattr string) bool { return matchesAny(r.SkipXattrs, xattr) }

@@ -63,11 +63,43 @@ func (r *run) settleDoubts() error {
 	if trial == nil {
 		return nil
 	}
+	return cmp.Or(r.walkUntil(trial.Settled, trial.Rules), trial.Verdict())
+}
+
+// allowForMisspelling keeps a copy from deleting what the exclusions without a match may stand for.
+func (r *run) allowForMisspelling() (warnings []string, err error) {
+	spelling := exclude.NewSpelling(r.exclusions, "", (*exclude.Rule).Add)
+	if spelling == nil || !r.Delete {
+		return nil, nil
+	}
+	if err := r.walkUntil(spelling.Settled, spelling.Rules); err != nil {
+		return nil, err
+	}
+	r.spared, warnings, err = spelling.Corrections()
+	return warnings, err
+}
+
+// spares reports whether the source lacks an entry that a misspelt exclusion may stand for.
+func (r *run) spares(d *dir, name string, isDir bool) bool {
+	if len(r.spared) == 0 || !r.spared.Covers(d.path(name), isDir) {
+		return false
+	}
+	if d.src != nil {
+		if st, err := statIfAny(d.src, name); err != nil || st.Mode != 0 { // the copy reports that error
+			return false
+		}
+	}
+	r.hasSpared.Store(true)
+	return true
+}
+
+// walkUntil makes a dry run with other rules, until those have seen enough.
+func (r *run) walkUntil(isSettled func() bool, rules exclude.List) error {
 	dry := &Copy{Source: r.Source, Destination: r.Destination, Jobs: r.Jobs, Delete: r.Delete, Records: r.Records,
 		DryRun: func(snapdiff.Change) {}, OnFailure: func(string, error) {}} // the run itself reports those
-	walk := &run{Copy: dry, ctx: r.ctx, roots: r.roots, uid: r.uid, descriptors: r.descriptors, exclusions: trial.Rules,
-		keptRecords: r.keptRecords, trial: trial}
-	return cmp.Or((&planner{verifier: verifier{run: walk}}).planTree(), trial.Verdict())
+	walk := &run{Copy: dry, ctx: r.ctx, roots: r.roots, uid: r.uid, descriptors: r.descriptors, exclusions: rules,
+		keptRecords: r.keptRecords, isSettled: isSettled}
+	return (&planner{verifier: verifier{run: walk}}).planTree()
 }
 
 // doubtBase considers that a pattern of a rule begins with a path of a tree's top, or with its last names, as it would for tar.
