@@ -94,8 +94,9 @@ var slips = map[string][]slip{
 		warned("$(mkdir -p $M/boxes/ann/{inbox,old}; echo $M/boxes) --unused 1ms --apply --empty-dirs --exclude '/ann/inbox/*' && "+
 			"test -d $M/boxes/ann/inbox", "matched nothing"),
 		refused("--forget typo", "no record"),
-		warned("--direct /scratch --unused 1ms --apply --exclude '/scratch/*/{jbo,f}'", `"/scratch/*/job" matches is kept`),
-		warned(". --unused 1ms --apply --exclude ann/jbo --exclude /f", `"ann/job" matches is kept`),
+		warned("--direct /scratch --unused 1ms --apply --exclude '/scratch/*/{jbo,f}'", `"/scratch/*/job" matches is deleted`),
+		refused(". --unused 1ms --apply --exclude lustre/scratch/ann/job", "leave out the mountpoint"),
+		warned(". --unused 1ms --apply --exclude ann/jbo --exclude /f", `"ann/job" matches is deleted`),
 		refused(stopped("purge --direct /scratch/ --unused 1ms --apply"), "the path ends in a slash"),
 	},
 	"migrate": {
@@ -112,9 +113,9 @@ var slips = map[string][]slip{
 	"copy": {
 		refused("$(mkdir -p $T/newer/job; echo xx >$T/newer/job/f; echo $T/newer) . --exclude /jbo/f", `did you mean "job"`),
 		warned("$(mkdir -p $T/root/proj; echo $T/root) $(mkdir -p $T/root2/proj; echo $T/root2) --exclude /proc", "matched nothing"),
-		warned("$T/empty . --delete --exclude jbo/ --exclude /f", `"job/" matches is kept`),
+		warned("$T/empty . --delete --exclude jbo/ --exclude /f", `"job/" matches is deleted`),
 		refused("$T/empty . --exclude-from <(echo)", "excludes nothing"),
-		refused("$T/empty . --delete --skip-xattr ''", "--skip-xattr is empty"),
+		warned("$T/empty . --skip-xattr '' --dry-run", "--skip-xattr is empty"),
 		refused("$T/empty . --delete --skip-xattr ceph.inode.flag", `did you mean "ceph.inode.flags"`),
 		refused("$T/empty . --delete --skip-xattr ceph.qouta", `did you mean "ceph.quota.*"`),
 		refused("$T/empty . --delete --skip-xattr 'ceph.quota.* ceph.inode.flags'", "put a comma"),

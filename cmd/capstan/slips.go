@@ -85,9 +85,10 @@ var destroying = strings.Fields(`copy destroy drain give-up migrate mirror off p
 // checkEmptyFlags looks for a flag with an empty value, which most verbs take for its default.
 func checkEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		_, isList := f.Value.(pflag.SliceValue) // which may be empty on purpose
 		switch {
 		case !isEmpty(f):
-		case slices.Contains(destroying, cmd.Name()):
+		case slices.Contains(destroying, cmd.Name()) && !isList:
 			err = fmt.Errorf("--%s is empty", f.Name)
 		default:
 			warnf(cmd, "--%s is empty", f.Name)

@@ -3,7 +3,9 @@ package scratch
 import (
 	"context"
 	"errors"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/vfs"
@@ -12,6 +14,12 @@ import (
 
 // settleDoubts refuses an exclusion that the tree shows to be a slip.
 func (e Exemptions) settleDoubts(ctx context.Context, s *vfs.Session, tree Tree, jobs int, includeVolumes bool) error {
+	for _, rule := range e.rules {
+		pattern := exclude.Bare(rule.Text)
+		if _, below, found := strings.Cut(pattern, e.paths.fromRoot+"/"); found && len(e.paths.fromRoot) > 1 && !path.IsAbs(pattern) {
+			rule.MayMean(path.Join(e.paths.fromRoot, below), "leave out the mountpoint, and begin with a slash")
+		}
+	}
 	trial := exclude.NewTrial(e.rules, e.addPattern)
 	if trial == nil {
 		return nil
@@ -34,9 +42,9 @@ func (p *Purge) allowForMisspelling(ctx context.Context, s *vfs.Session, tree Tr
 	if err := walkUntil(ctx, s, tree, walk, spelling.Settled); err != nil {
 		return nil, err
 	}
-	corrections, warnings, err := spelling.Corrections()
+	corrections, warnings := spelling.Corrections()
 	p.Exclude.rules = append(slices.Clip(p.Exclude.rules), corrections...)
-	return warnings, err
+	return warnings, nil
 }
 
 func (e Exemptions) addPattern(rule *exclude.Rule, pattern string) error {

@@ -18,11 +18,16 @@ func (s *sweep) keepUnreached(top wire.Ino, keyPath string) error {
 	e := &s.exclude
 	for i, readings := range e.readings {
 		pattern := exclude.Bare(readings[len(readings)-1])
-		ends, err := s.endsInTree(top, keyPath, pattern)
-		if err != nil {
-			return fmt.Errorf("look for the exclusion %q: %w", pattern, err)
+		var ends []string
+		for _, choice := range exclude.Choices(pattern) {
+			more, err := s.endsInTree(top, keyPath, choice)
+			if err != nil {
+				return fmt.Errorf("look for the exclusion %q: %w", pattern, err)
+			}
+			ends = append(ends, more...)
 		}
-		for _, end := range ends {
+		slices.Sort(ends)
+		for _, end := range slices.Compact(ends) {
 			coversTree, err := e.rules[i].AddPath(end, e.paths.fromRoot)
 			if err != nil {
 				return err

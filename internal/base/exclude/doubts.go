@@ -34,6 +34,7 @@ var (
 	// suffixWithComma finds the files of RCS and coverage.py, as in `*,v` and `*.py,cover`.
 	suffixWithComma = regexp.MustCompile(`^\*[^,/]*,(v|cover)$`)
 	otherSeparator  = regexp.MustCompile(`([^\\{;| ])[;| ]+`)
+	shellRange      = regexp.MustCompile(`(^|[^\\])\{\w+\.\.\w+\}`)
 	blankInChoice   = regexp.MustCompile(`\s*([{,}])\s*`)
 )
 
@@ -73,6 +74,9 @@ func doubtsAbout(rule *Rule, readsFile bool) (doubts []doubt) {
 	}
 	if mended := mendChoices(plain); mended != plain {
 		doubts = append(doubts, doubt{patterns: []string{mended}, advice: "write a choice as {A,B}"})
+	}
+	if wide := shellRange.ReplaceAllString(plain, "$1*"); wide != plain {
+		doubts = append(doubts, doubt{patterns: []string{wide}, advice: "no shell expands the range, so write {1,2,3} or [1-3]"})
 	}
 	if unquoted := quotedPart.ReplaceAllString(WithoutComment(text), "$1$2$3"); Bare(unquoted) != plain {
 		inChoice := combinations(unquoted) > 1
@@ -246,7 +250,7 @@ func (t *Trial) Verdict() error {
 
 // Escaped returns a pattern for the same entries that is in no doubt.
 func Escaped(text string) string {
-	if strings.Contains(text, "${") || mendChoices(text) != text { // those braces are no choice
+	if strings.Contains(text, "${") || mendChoices(text) != text || shellRange.MatchString(text) { // those braces are no choice
 		text = strings.NewReplacer("{", `\{`, "}", `\}`).Replace(text)
 	}
 	text = Bare(text)

@@ -57,6 +57,7 @@ func TestOnlyTheTreeRefusesADoubtfulExclusion(t *testing.T) {
 		"*.png,cover":           "",
 		"*/{envs,conda":         "{A,B}",
 		"*/{envs;conda}":        "{A,B}",
+		"ann/env{r..t}":         "the range",
 		"envs,":                 "without a separator",
 		"gone  # for ann, envs": "",
 		".env":                  "",

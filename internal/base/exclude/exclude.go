@@ -26,8 +26,8 @@ type Rule struct {
 	Optional bool // it need not match anything
 	HasPlain bool // its patterns include the Plain form of Text
 
-	observes bool      // it only notes a match with an entry that no other rule excludes
-	near     *nearName // if set, it narrows what the rule observes
+	observes bool                          // it only notes a match with an entry that no other rule excludes
+	visit    func(path string, isDir bool) // if set, it receives each such entry
 
 	globs  []glob
 	former []formerPattern
@@ -135,8 +135,12 @@ func (l List) Has(name string, isDir bool, pathOf func(name string) string) (exc
 		}
 	}
 	for _, r := range l {
-		if r.observes && !excluded {
-			r.observe(name, path, isDir)
+		switch {
+		case !r.observes || excluded:
+		case r.visit != nil:
+			r.visit(path, isDir)
+		case r.matches(name, path, isDir):
+			r.matched.Store(true)
 		}
 	}
 	return excluded

@@ -12,85 +12,8 @@ import (
 // a directory of nearly that name which any user can make. So a command neither refuses such a pattern nor trusts it.
 // While the pattern matches nothing, the command keeps what it would match with that directory's name.
 
-const (
-	// maxSpellings limits the patterns and choices whose spelling is tried.
-	maxSpellings = 1000
-	// maxNearNames limits the names that are kept in the place of one.
-	maxNearNames = 16
-	// anyLongName matches the names that IsSlipFor judges. A plain * would be special at the top of a tree.
-	anyLongName = "???*"
-)
-
-// A nearName narrows an observing rule, which has a wildcard in the place of this name.
-type nearName struct {
-	pattern string // as it was written
-	name    string
-	fromEnd int    // 0 is the pattern's last name
-	top     string // see NewSpelling
-
-	mu    sync.Mutex
-	found []string
-}
-
-// nearNames returns the names of a pattern that nothing else checks.
-func nearNames(pattern string) (all []*nearName) {
-	names, first := namesOf(pattern), 0
-	if path.IsAbs(pattern) { // Paths checks what precedes the first wildcard
-		_, rest := splitAtWildcard(pattern)
-		first = len(names) - len(rest)
-	}
-	// The place of a name before ** is not known.
-	for i := len(names) - 1; i >= first && !strings.Contains(names[i], "**"); i-- {
-		if isLiteral(names[i]) {
-			all = append(all, &nearName{pattern: pattern, name: names[i], fromEnd: len(names) - 1 - i})
-		}
-	}
-	return all
-}
-
-// replacedBy returns the pattern with another name in the place of this one.
-func (n *nearName) replacedBy(name string) string {
-	withoutSlash := strings.TrimSuffix(n.pattern, "/")
-	names := strings.Split(withoutSlash, "/")
-	names[len(names)-1-n.fromEnd] = name
-	return strings.Join(names, "/") + n.pattern[len(withoutSlash):]
-}
-
-// in returns the name of the directory in an entry's path for which this name may be a slip, or "".
-func (n *nearName) in(entry string, isDir bool) string {
-	if n.fromEnd == 0 && !isDir {
-		return ""
-	}
-	if n.fromEnd > strings.Count(entry, "/") {
-		entry = path.Join(n.top, entry)
-	}
-	for range n.fromEnd {
-		entry = path.Dir(entry)
-	}
-	if name := path.Base(entry); IsSlipFor(n.name, name) && isLiteral(name) {
-		return name
-	}
-	return ""
-}
-
-func (n *nearName) note(name string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if len(n.found) < maxNearNames && !slices.Contains(n.found, name) {
-		n.found = append(n.found, name)
-	}
-}
-
-// observe notes whether an observing rule matches an entry.
-func (r *Rule) observe(name, entry string, isDir bool) {
-	if r.near == nil {
-		if r.matches(name, entry, isDir) {
-			r.matched.Store(true)
-		}
-	} else if found := r.near.in(entry, isDir); found != "" && r.matches(name, entry, isDir) {
-		r.near.note(found)
-	}
-}
+// maxSpellings limits the names whose spelling is tried.
+const maxSpellings = 4000
 
 // Spelling is the walk that looks for directories whose names are nearly those in some rules.
 type Spelling struct {
@@ -98,8 +21,9 @@ type Spelling struct {
 	Rules List
 
 	add     func(*Rule, string) error
-	top     string
+	index   nearIndex
 	tried   []triedPattern
+	names   int // in those
 	untried int
 }
 
@@ -113,7 +37,7 @@ type triedPattern struct {
 // NewSpelling returns nil if no rule has a name to try. Add gives a rule a pattern, as the command would. If
 // patterns may begin above the tree, top is its path.
 func NewSpelling(rules List, top string, add func(*Rule, string) error) *Spelling {
-	s := &Spelling{Rules: slices.Clone(rules), add: add, top: top}
+	s := &Spelling{Rules: slices.Clone(rules), add: add, index: nearIndex{byKey: map[nearKey][]*nearName{}}}
 	for _, rule := range rules {
 		pattern := Bare(Plain(rule.Text))
 		if rule.Optional || checkCost(pattern) != nil {
@@ -121,12 +45,14 @@ func NewSpelling(rules List, top string, add func(*Rule, string) error) *Spellin
 		}
 		choices := Choices(pattern)
 		for _, choice := range choices {
-			s.try(rule, strings.TrimSuffix(choice, "/**"), len(choices) > 1)
+			s.try(rule, strings.TrimSuffix(strings.TrimSuffix(choice, "/***"), "/**"), len(choices) > 1)
 		}
 	}
 	if len(s.tried) == 0 {
 		return nil
 	}
+	visit := func(entry string, isDir bool) { s.index.visit(top, entry, isDir) }
+	s.Rules = append(s.Rules, &Rule{Optional: true, observes: true, visit: visit})
 	return s
 }
 
@@ -135,24 +61,32 @@ func (s *Spelling) try(written *Rule, pattern string, isChoice bool) {
 	if len(names) == 0 {
 		return
 	}
-	if len(s.tried) == maxSpellings {
+	if s.names+len(names) > maxSpellings {
 		s.untried++
 		return
 	}
 	if isChoice { // the other choices may match all the same
-		if written = (&Rule{Text: pattern, Optional: true}); s.add(written, pattern) != nil {
+		if written = s.ruleOf(pattern); written == nil {
 			return
 		}
 		s.Rules = append(s.Rules, written)
 	}
 	for _, near := range names {
-		near.top = s.top
-		other := &Rule{Text: near.replacedBy(anyLongName), Optional: true, observes: true, near: near}
-		if s.add(other, other.Text) == nil {
-			s.Rules = append(s.Rules, other)
-		}
+		near.written = written
+		near.widened = sync.OnceValue(func() *Rule { return s.ruleOf(near.replacedBy(anyLongName)) })
+		s.index.add(near)
 	}
+	s.names += len(names)
 	s.tried = append(s.tried, triedPattern{written, names, isChoice})
+}
+
+// ruleOf returns nil for a pattern that the command refuses, and that no user can therefore have meant.
+func (s *Spelling) ruleOf(pattern string) *Rule {
+	rule := &Rule{Text: pattern, Optional: true}
+	if s.add(rule, "- "+pattern) != nil { // a name may look like one of rsync's rules
+		return nil
+	}
+	return rule
 }
 
 // Settled reports whether the rest of the walk can change nothing, because each pattern has matched.
@@ -161,7 +95,7 @@ func (s *Spelling) Settled() bool {
 }
 
 // Corrections follows the walk. It returns the rules that the patterns without a match may stand for.
-func (s *Spelling) Corrections() (rules List, warnings []string, _ error) {
+func (s *Spelling) Corrections() (rules List, warnings []string) {
 	for _, p := range s.tried {
 		if p.written.matched.Load() {
 			continue
@@ -171,20 +105,20 @@ func (s *Spelling) Corrections() (rules List, warnings []string, _ error) {
 		}
 		for _, near := range p.names {
 			for _, name := range slices.Sorted(slices.Values(near.found)) {
-				rule := &Rule{Text: near.replacedBy(name), Optional: true}
-				if err := s.add(rule, "- "+rule.Text); err != nil { // the name may look like one of rsync's rules
-					return nil, nil, err
+				rule := s.ruleOf(near.replacedBy(name))
+				if rule == nil {
+					continue
 				}
 				rules = append(rules, rule)
-				warnings = append(warnings, fmt.Sprintf("%q may be misspelt, so what %q matches is kept too: "+
+				warnings = append(warnings, fmt.Sprintf("%q may be misspelt, so nothing that %q matches is deleted: "+
 					"correct the name, or write `%s` if it is right", near.pattern, rule.Text, near.replacedBy(inClass(near.name))))
 			}
 		}
 	}
 	if s.untried > 0 {
-		warnings = append(warnings, fmt.Sprintf("the spelling of %d patterns after the first %d is not checked", s.untried, maxSpellings))
+		warnings = append(warnings, fmt.Sprintf("the spelling of %d patterns is not checked, since at most %d names are", s.untried, maxSpellings))
 	}
-	return rules, warnings, nil
+	return rules, warnings
 }
 
 // inClass returns a pattern for only that name, which is not literal. Unlike a backslash, it survives the file of a job.

@@ -14,6 +14,7 @@ func TestAPatternWithoutAMatchAlsoKeepsDirectoriesOfNearlyItsName(t *testing.T) 
 		"/[a-z]*/evns":   {"/[a-z]*/envs"},
 		"/*/{evns,data}": {"/*/envs"},
 		"/*/evns/**":     {"/*/envs"},
+		"evns/***":       {"envs"},
 		"**/evns":        {"**/envs"},
 		"ann/env/":       {"ann/envs/"},
 		"anne/envs":      {"ann/envs"},
@@ -37,9 +38,9 @@ func TestAPatternWithoutAMatchAlsoKeepsDirectoriesOfNearlyItsName(t *testing.T) 
 				p := strings.TrimSuffix(entry, "/")
 				spelling.Rules.Has(path.Base(p), p != entry, func(string) string { return p })
 			}
-			corrections, warnings, err := spelling.Corrections()
-			if err != nil || len(warnings) < len(corrections) {
-				t.Errorf("%q: %v, with the warnings %q", pattern, err, warnings)
+			corrections, warnings := spelling.Corrections()
+			if len(warnings) < len(corrections) {
+				t.Errorf("%q has only the warnings %q", pattern, warnings)
 			}
 			for _, rule := range corrections {
 				got = append(got, rule.Text)

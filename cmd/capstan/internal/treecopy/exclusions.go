@@ -21,9 +21,10 @@ import (
 // checkPaths refuses to delete if an exclusion is a path that leads nowhere in both trees. It refuses to overwrite
 // only if the trees show what was meant.
 func (c *Copy) checkPaths(rules exclude.List) error {
-	if !c.Delete {
-		spares := func(e exclude.Entry) bool { return c.sourceLacks(e.Below) }
-		return exclude.Paths{Find: c.findExcluded, Names: c.namesIn, Spares: spares, Rules: rules}.CheckSpelling(c.Exclude)
+	isNotOverwritten := func(e exclude.Entry) bool { return c.sourceLacks(e.Below) }
+	overwriting := exclude.Paths{Find: c.findExcluded, Names: c.namesIn, Spares: isNotOverwritten, Rules: rules}
+	if err := overwriting.CheckSpelling(c.Exclude); err != nil || !c.Delete {
+		return err
 	}
 	var exclusions [][]string
 	for _, pattern := range c.Exclude {
@@ -67,16 +68,19 @@ func (r *run) settleDoubts() error {
 }
 
 // allowForMisspelling keeps a copy from deleting what the exclusions without a match may stand for.
-func (r *run) allowForMisspelling() (warnings []string, err error) {
+func (r *run) allowForMisspelling() (warnings []string, _ error) {
+	if !r.Delete {
+		return nil, nil
+	}
 	spelling := exclude.NewSpelling(r.exclusions, "", (*exclude.Rule).Add)
-	if spelling == nil || !r.Delete {
+	if spelling == nil {
 		return nil, nil
 	}
 	if err := r.walkUntil(spelling.Settled, spelling.Rules); err != nil {
 		return nil, err
 	}
-	r.spared, warnings, err = spelling.Corrections()
-	return warnings, err
+	r.spared, warnings = spelling.Corrections()
+	return warnings, nil
 }
 
 // spares reports whether the source lacks an entry that a misspelt exclusion may stand for.
