@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"math"
@@ -127,30 +128,32 @@ func (p *drainPlan) checkRoom() error {
 	return nil
 }
 
-// monitorHeirs chooses a running server for each monitor that leaves, in a rack without a monitor
-// if there is one. A repeated request gets none.
+// monitorHeirs chooses a running server for each monitor that leaves, in the zone and rack with the
+// fewest monitors. A repeated request gets none.
 func (p *drainPlan) monitorHeirs(next ServerTable) (heirs []string) {
-	s := p.view.state
-	racks, wanted := map[string]bool{}, 0
-	rackOf := func(server string) string {
-		at, _ := locationOfBucket(&s.OSD.Crush, server)
-		return at.Rack
-	}
+	s, wanted := p.view.state, 0
+	var staying []clustermap.MonInfo
 	for _, in := range s.Mon.Mons {
 		if !slices.Contains(p.servers, in.Name) {
-			racks[rackOf(in.Name)] = true
+			staying = append(staying, in)
 		} else if s.table().maintenanceOf(in.Name).Retirement == "" {
 			wanted++
 		}
+	}
+	byCrowding := func(a, b Server) int {
+		rackA, zoneA := s.monitorsBeside(a.Name, staying)
+		rackB, zoneB := s.monitorsBeside(b.Name, staying)
+		return cmp.Or(cmp.Compare(zoneA, zoneB), cmp.Compare(rackA, rackB))
 	}
 	free := slices.DeleteFunc(slices.Clone(next.Servers), func(o Server) bool {
 		_, has := s.Mon.ByName(o.Name)
 		return has || !next.stays(o) || !slices.ContainsFunc(o.Disks, func(d Disk) bool { return s.OSD.OSDs[d.OSD].Up })
 	})
 	for len(heirs) < min(wanted, maxMonitors-len(s.Mon.Mons)) && len(free) > 0 {
-		i := max(slices.IndexFunc(free, func(o Server) bool { return !racks[rackOf(o.Name)] }), 0)
-		heirs, racks[rackOf(free[i].Name)] = append(heirs, free[i].Name), true
-		free = slices.Delete(free, i, i+1)
+		slices.SortStableFunc(free, byCrowding)
+		heirs = append(heirs, free[0].Name)
+		staying = append(staying, free[0].monitor())
+		free = free[1:]
 	}
 	return heirs
 }

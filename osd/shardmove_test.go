@@ -82,6 +82,16 @@ func TestAWiderProfileKeepsTheOldShardsUntilTheNewOnesHaveBeenRead(t *testing.T)
 	w.wantContent("o1", textBytes(256<<10))
 }
 
+func TestWritesDoNotHoldUpTheMoveOfAShard(t *testing.T) {
+	w, from, _, drain := newMovingTrio(t)
+	drain()
+	for i := range 8 {
+		w.send(testPG, 1, "o1", wire.ObjOp{Kind: wire.ObjWrite, Off: uint64(i), Data: textBytes(192 << 10)})
+		w.run(100)
+	}
+	w.wantShards(from, 0)
+}
+
 func TestADeepScrubCountsOnlyWhenAllShardsWereChecked(t *testing.T) {
 	w, _, _, _ := newMovingTrio(t)
 	silent := true

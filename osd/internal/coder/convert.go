@@ -130,9 +130,13 @@ func (c *Coder) store(t *task, was object.Stat, m *blockmap.Map, holders []wire.
 	}
 	d := delivery{shards: m.Shards, data: e.shards, buffers: e.buffers, noRoom: &c.encodingPause,
 		fillLimit: func(holder wire.OSDID) uint8 { return c.encodingLimit(holder, was, m) }}
+	isStaged := reachesNewHolder(c.stateOf(t.name).blocks, m)
+	if isStaged { // it frees nothing until it is read back
+		d.fillLimit = func(wire.OSDID) uint8 { return wire.BackgroundFillPct }
+	}
 	c.put(t, d, func() {
 		c.encodingPause = backoff{}
-		if reachesNewHolder(c.stateOf(t.name).blocks, m) {
+		if isStaged {
 			c.stage(t, &staged{name: t.name, recoding: &recoding{was, m}, walk: t.walk})
 			return
 		}

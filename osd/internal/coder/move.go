@@ -37,9 +37,6 @@ func (c *Coder) plan(name string, m *blockmap.Map) []transfer {
 	if len(plan) == 0 || plan[0].rebuilds {
 		return plan
 	}
-	if c.isRecoding(name) {
-		return nil
-	}
 	if s := c.stagedOf(name); c.env.Now < c.movesPause.until || s != nil && slices.Equal(s.plan, plan) && slices.Equal(s.from, m.Shards) {
 		return nil
 	}

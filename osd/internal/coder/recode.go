@@ -24,9 +24,9 @@ func reachesNewHolder(old, next *blockmap.Map) bool {
 	return old != nil && len(old.Shards) > 0 && slices.ContainsFunc(next.Shards, isNew)
 }
 
-func (c *Coder) isRecoding(name string) bool {
-	s := c.stagedOf(name)
-	return s != nil && s.recoding != nil
+// isMoving reports whether a new generation must wait. Each write would void it, whereas a move outlasts writes.
+func (c *Coder) isMoving(name string, m *blockmap.Map) bool {
+	return c.stagedOf(name) != nil || m != nil && len(c.plan(name, m)) > 0
 }
 
 // confirmRecoding installs the generation if all its shards are sound.

@@ -137,7 +137,7 @@ func (c *Coder) beginTask() {
 		case t.action == check:
 			c.endRecheck(t.name)
 			c.finish(t)
-		case t.action != encode || s.conversion == none || c.resting.has(t.name) || c.isRecoding(t.name):
+		case t.action != encode || s.conversion == none || c.resting.has(t.name):
 			c.finish(t)
 		case c.obstacle(s.conversion) != "":
 			c.abandon(t)
@@ -146,6 +146,8 @@ func (c *Coder) beginTask() {
 			c.abandon(t)
 		case s.conversion == decode:
 			c.decode(t, s.blocks)
+		case c.isMoving(t.name, s.blocks):
+			c.abandon(t)
 		case s.conversion == compress:
 			c.compress(t, s)
 		default:

@@ -15,7 +15,7 @@ func (s *Scrubber) ReadBackDue() bool { return s.readBack.wanted && !s.readBack.
 
 // StartReadBack begins it on an active primary.
 func (s *Scrubber) StartReadBack() {
-	s.Start(true, false)
+	s.startAfter("", true, false)
 	s.run.onlyReadBack = true
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -55,7 +56,7 @@ func Scrub(ctx context.Context, e *connect.Env, pg string, deep, repair, wait bo
 	defer m.Close()
 	found := false
 	var errs []error
-	for _, id := range m.OSDMap().PGIDs() {
+	for id := range growingPGs(m) {
 		if pg != "all" && pg != id.String() {
 			continue
 		}
@@ -83,6 +84,22 @@ func Scrub(ctx context.Context, e *connect.Env, pg string, deep, repair, wait bo
 		return nil, fmt.Errorf("no PG %q (`capstan pg ls` lists them; `all` examines every one)", pg)
 	}
 	return sums, errors.Join(errs...)
+}
+
+// growingPGs yields each PG once, also those that split off meanwhile.
+func growingPGs(m *monc.Client) iter.Seq[wire.PGID] {
+	return func(yield func(wire.PGID) bool) {
+		seen := map[wire.PGID]bool{}
+		for before := -1; len(seen) > before; {
+			before = len(seen)
+			for _, id := range m.OSDMap().PGIDs() {
+				if !seen[id] && !yield(id) {
+					return
+				}
+				seen[id] = true
+			}
+		}
+	}
 }
 
 // scrubRetryTime is how long to retry a PG that has no active primary or is already being scrubbed.

@@ -10,9 +10,9 @@ import (
 
 // quorumDomainWarnings names a rack or zone whose loss the metadata would survive, but not the monitors.
 func quorumDomainWarnings(om *clustermap.OSDMap, metaPool uint32, mons []clustermap.MonInfo) (out []Warning) {
-	const fewest = 3 // of monitors, and of domains, with which a quorum can survive one
+	const fewest = 3 // domains with which a quorum can survive one
 	rule := om.RuleOf(metaPool)
-	if domains, _ := om.CountDomains(rule.Class(), rule.Domain()); rule.Domain() <= crush.Host || min(domains, len(mons)) < fewest {
+	if domains, _ := om.CountDomains(rule.Class(), rule.Domain()); rule.Domain() <= crush.Host || domains < fewest {
 		return nil
 	}
 	monitorsIn := map[string]int{}

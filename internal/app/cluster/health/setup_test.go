@@ -52,7 +52,7 @@ func TestARackWithHalfOfTheMonitorsIsNamed(t *testing.T) {
 	}
 	om.Crush = om.Crush.WithRule(crush.Replicated("racks", "default", "", crush.Rack))
 	om.Pools[1] = clustermap.Pool{ID: 1, Size: 3, Rule: "racks"}
-	for hosts, want := range map[string]int{"h0 h1 h2": 0, "h0 h1 h3": 1, "h0 h1 h2 h3": 1, "h0": 0} {
+	for hosts, want := range map[string]int{"h0 h1 h2": 0, "h0 h1 h3": 1, "h0 h1 h2 h3": 1, "h0": 1} {
 		var mons []clustermap.MonInfo
 		for name := range strings.FieldsSeq(hosts) {
 			mons = append(mons, clustermap.MonInfo{Name: name})
