@@ -328,6 +328,7 @@ var slips = map[string][]slip{
 	"pg revive":    {refused("all osd.0 --yes", "no PG is lost")},
 	"pool rm":      {refused("other", "--yes"), refused("data --yes", "cannot be removed"), refused("typo --yes", "no pool")},
 	"pool set": {
+		warned("other size 2.0 && capstan pool set other size 3", "delete all but 2"),
 		warned("other size 2 && capstan pool set other size 3", "delete all but 2"),
 		warned("other min_size 1 && capstan pool set other min_size 2", "where it needed 2"),
 		warned("other min_size 3 && capstan pool set other min_size 2", "fewer than 3 of its 3 OSDs"),
@@ -336,7 +337,7 @@ var slips = map[string][]slip{
 		refused("data ec_class sdd", `class "sdd"`),
 		refused("other pg_num 1100", "can never be lowered"),
 	},
-	"server hold":     {refused("typo --for 1h", "no server"), refused("typo", "--for")},
+	"server hold":     {refused("typo --for 1h", "no server"), refused("typo", "--for"), refused("typo --for 4", "means seconds")},
 	"server retire":   {refused("typo", "no server")},
 	"server rm":       {refused("typo", "no server")},
 	"server stop-mds": {refused("typo", "no server")},

@@ -174,7 +174,11 @@ func authRevokeCmd() *cobra.Command {
 		Long: `Revokes a key for good. Its mounts lose their locks and unwritten data, and its daemons
 stop. Revoking a join token keeps the keys that were enrolled with it.`}
 	return authVerb(cmd, func(c authCall) (string, error) {
-		return "revoked " + c.args[0], c.admin.Revoke(c.ctx, c.args[0])
+		err := c.admin.Revoke(c.ctx, c.args[0])
+		if strings.HasPrefix(c.args[0], "server.") && err == nil {
+			warnf(cmd, "the OSDs of a server that still uses this key stop, and cannot start with it again")
+		}
+		return "revoked " + c.args[0], err
 	})
 }
 

@@ -63,6 +63,9 @@ func (v *singleValue) Set(text string) error {
 		if err != nil {
 			return err
 		}
+		if _, notNumber := strconv.ParseFloat(text, 64); notNumber == nil {
+			warnf(v.cmd, "--%s %s means seconds; give a unit, as in %[2]sh", v.name, text)
+		}
 		return v.Value.Set(d.String())
 	case "int", "int64", "uint32", "uint64":
 		n, err := units.Count(text)

@@ -124,11 +124,26 @@ func holdCmd() *cobra.Command {
 	return cmd
 }
 
+// warnIfNotPlanned names the servers on which a command has nothing to end, since others may have been meant.
+func warnIfNotPlanned(cmd *cobra.Command, c *maintain.Cluster, servers []string, work string, isPlanned func(*mon.MaintenanceRow) bool) error {
+	rows, err := c.Servers(cmd.Context(), servers...)
+	for _, s := range rows {
+		if s.Maintenance == nil || !isPlanned(s.Maintenance) {
+			warnf(cmd, "%s had no %s: `capstan server ls` shows which servers have one", s.Name, work)
+		}
+	}
+	return err
+}
+
 func releaseCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "release NAME…", Short: "End a hold before its time", Args: cobra.MinimumNArgs(1)}
 	v := &serverVerb{run: func(ctx context.Context, c *maintain.Cluster, servers []string) (any, string, error) {
+		if err := warnIfNotPlanned(cmd, c, servers, "hold", func(m *mon.MaintenanceRow) bool { return !m.HeldUntil.IsZero() }); err != nil {
+			return nil, "", err
+		}
 		return namedServers{servers}, "the hold of " + strings.Join(servers, ", ") + " has ended", c.Command(ctx, "release", servers)
 	}}
-	return v.command(&cobra.Command{Use: "release NAME…", Short: "End a hold before its time", Args: cobra.MinimumNArgs(1)})
+	return v.command(cmd)
 }
 
 // mdsVerbCmd makes a verb that takes either names or --all.
@@ -170,6 +185,7 @@ func startMDSCmd() *cobra.Command {
 
 func retireCmd() *cobra.Command {
 	var noWait, cancel bool
+	var cmd *cobra.Command
 	type result struct {
 		namedServers
 		maintain.Load
@@ -179,6 +195,9 @@ func retireCmd() *cobra.Command {
 	v := &serverVerb{run: func(ctx context.Context, c *maintain.Cluster, servers []string) (any, string, error) {
 		names, again := strings.Join(servers, ", "), "`capstan server retire "+printable.Words(servers)+"`"
 		if cancel {
+			if err := warnIfNotPlanned(cmd, c, servers, "retirement", func(m *mon.MaintenanceRow) bool { return m.Retirement != "" }); err != nil {
+				return nil, "", err
+			}
 			return namedServers{servers}, names + " stays in the cluster; start it if it has stopped", c.Command(ctx, "keep", servers)
 		}
 		r, err := c.Drain(ctx, servers)
@@ -195,7 +214,7 @@ func retireCmd() *cobra.Command {
 		}
 		return result{namedServers{servers}, r.Load, true, r.Ended}, fmt.Sprintf("retired %s after moving %v%s", names, r.Load, describeRemoval(r.Ended)), err
 	}}
-	cmd := v.command(&cobra.Command{Use: "retire NAME…", Short: "Move everything off servers, then remove them", Args: cobra.MinimumNArgs(1),
+	cmd = v.command(&cobra.Command{Use: "retire NAME…", Short: "Move everything off servers, then remove them", Args: cobra.MinimumNArgs(1),
 		Long: `Moves the data, the monitor and the ranks of the servers to others. Then stops
 the servers and removes them, as server rm does. If it is interrupted, repeat it.`})
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "move the monitor, and only begin to move the data")

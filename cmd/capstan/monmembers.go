@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/cmd/capstan/internal/maintain"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 
@@ -113,6 +114,10 @@ func changeMonitors(cmd *cobra.Command, env *connect.Env, done string, words ...
 	if _, err := fmt.Fprintln(cmd.OutOrStdout(), done); err != nil {
 		return err
 	}
-	_, err := env.MonCommand(cmd.Context(), "mon", "dump") // connecting makes this host remember the change
+	const fewest = 3                                                               // that survive a failure
+	left, err := askMonitors[clustermap.MonMap](cmd.Context(), env, "mon", "dump") // connecting makes this host remember the change
+	if n := len(left.Mons); err == nil && words[0] == "rm" && n < fewest {
+		warnf(cmd, "only %d monitors are left, so one failure can stop the cluster: add one with `capstan mon add`", n)
+	}
 	return err
 }

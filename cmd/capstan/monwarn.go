@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
 	"github.com/capstan-fs/capstan/mds"
 )
@@ -35,9 +37,10 @@ func lastingChange(ctx context.Context, env *connect.Env, args []string) (string
 	if setting == "ec" {
 		_, value, _ = strings.Cut(value, "+") // the parity shards
 	}
-	n, notNumber := strconv.Atoi(value)
+	count, notNumber := units.Count(value)
+	n := int(min(count, math.MaxInt32))
 	hasNumber := notNumber == nil && slices.Contains([]string{"size", "min_size", "pg_num", "ec"}, setting)
-	if !hasNumber && setting != "failure_domain" {
+	if !hasNumber && setting != "failure_domain" && setting != "class" {
 		return "", nil
 	}
 	pools, err := askMonitors[[]struct {
@@ -52,6 +55,8 @@ func lastingChange(ctx context.Context, env *connect.Env, args []string) (string
 		case p.Name != name:
 		case setting == "failure_domain" && isNarrower(value, p.Domain):
 			return fmt.Sprintf("pool %q may now keep several copies in one %s, and no longer survives its loss", name, p.Domain), nil
+		case setting == "class" && value != "none" && isNarrower("host", p.Domain):
+			return fewerDomains(ctx, env, name, value, p.Domain, p.Size)
 		case setting == "size" && n < p.Size:
 			return fmt.Sprintf("pool %q had %d replicas, and the OSDs now delete all but %d", name, p.Size, n), nil
 		case setting == "min_size" && n < p.MinSize:
@@ -68,6 +73,23 @@ func lastingChange(ctx context.Context, env *connect.Env, args []string) (string
 		}
 	}
 	return "", err
+}
+
+// fewerDomains warns if a class lies in fewer racks or zones than a pool has replicas.
+func fewerDomains(ctx context.Context, env *connect.Env, pool, class, domain string, size int) (string, error) {
+	nodes, err := askMonitors[[]treeNode](ctx, env, "osd", "tree")
+	withClass, current := map[string]bool{}, ""
+	for _, n := range nodes { // each bucket precedes what it holds
+		if n.Type == domain {
+			current = n.Name
+		} else if n.Class == class {
+			withClass[current] = true
+		}
+	}
+	if err != nil || len(withClass) >= size {
+		return "", err
+	}
+	return fmt.Sprintf("the class %q is in only %d %ss, so pool %q no longer survives the loss of one", class, len(withClass), domain, pool), nil
 }
 
 // isNarrower compares two failure domains. It is false if one is unknown.

@@ -87,7 +87,7 @@ func checkEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		_, isList := f.Value.(pflag.SliceValue) // which may be empty on purpose
 		switch {
-		case !isEmpty(f):
+		case !isEmpty(f), f.Name == "metrics-listen": // whose empty value turns metrics off
 		case slices.Contains(destroying, cmd.Name()) && !isList:
 			err = fmt.Errorf("--%s is empty", f.Name)
 		default:

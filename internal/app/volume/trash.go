@@ -66,6 +66,9 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		if err := m.removeRates(ctx, name); err != nil {
 			return Info{}, err
 		}
+		if err != nil {
+			err = fmt.Errorf("%w; any key that was confined to %s is revoked", err, Path(name))
+		}
 		if mayHaveRead := dir == 0; mayHaveRead {
 			return Info{}, cmp.Or(m.deleteMarkedSnapshots(t), err)
 		}

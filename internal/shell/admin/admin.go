@@ -129,6 +129,9 @@ func Serve(path string, r *Registry) (*Server, error) {
 			c.Close()
 			return nil, fmt.Errorf("admin socket %s: another process serves it; stop that one first", path)
 		}
+		if info, statErr := os.Lstat(path); statErr == nil && info.Mode().Type() != fs.ModeSocket {
+			return nil, fmt.Errorf("admin socket %s: that is no socket: name another path, or remove it", path)
+		}
 		if err = os.Remove(path); err == nil || errors.Is(err, fs.ErrNotExist) {
 			l, err = net.Listen("unix", addr)
 		}

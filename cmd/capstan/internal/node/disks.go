@@ -66,6 +66,9 @@ func (s *state) addDisk(path string, clusterID wire.UUID) error {
 	if d.OSD, err = d.owner(clusterID); err != nil {
 		return err
 	}
+	if err := s.checkNewPath(path); err != nil {
+		return err
+	}
 	if s.encrypted && d.OSD == wire.NoOSD {
 		if err := encryption.Check(path); err != nil {
 			return err
