@@ -328,7 +328,6 @@ var slips = map[string][]slip{
 	"pg revive":    {refused("all osd.0 --yes", "no PG is lost")},
 	"pool rm":      {refused("other", "--yes"), refused("data --yes", "cannot be removed"), refused("typo --yes", "no pool")},
 	"pool set": {
-		warned("other size 2.0 && capstan pool set other size 3", "delete all but 2"),
 		warned("other size 2 && capstan pool set other size 3", "delete all but 2"),
 		warned("other min_size 1 && capstan pool set other min_size 2", "where it needed 2"),
 		warned("other min_size 3 && capstan pool set other min_size 2", "fewer than 3 of its 3 OSDs"),

@@ -76,7 +76,7 @@ func doubtsAbout(rule *Rule, readsFile bool) (doubts []doubt) {
 		doubts = append(doubts, doubt{patterns: []string{mended}, advice: "write a choice as {A,B}"})
 	}
 	if wide := shellRange.ReplaceAllString(plain, "$1*"); wide != plain {
-		doubts = append(doubts, doubt{patterns: []string{wide}, advice: "no shell expands the range, so write {1,2,3} or [1-3]"})
+		doubts = append(doubts, doubt{patterns: []string{wide}, advice: "write the range as {1,2,3} or [1-3], since no shell expands it"})
 	}
 	if unquoted := quotedPart.ReplaceAllString(WithoutComment(text), "$1$2$3"); Bare(unquoted) != plain {
 		inChoice := combinations(unquoted) > 1
